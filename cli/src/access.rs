@@ -109,6 +109,7 @@ pub(crate) fn set(args: &AccessArgs) -> Result<()> {
             server,
         }),
     };
+
     // Only tests set it twice.
     let _ = ACCESS.set(Access { keys, http_token });
     Ok(())
@@ -179,6 +180,7 @@ pub(crate) fn expect_accepted(node: SocketAddr) -> Result<()> {
     if let Some(keys) = keys() {
         return check(node, keys);
     }
+
     let mut stream = TcpStream::connect_timeout(&node, TIMEOUT)?;
     stream.set_read_timeout(Some(GREETING_TIMEOUT))?;
     stream.write_all(&greeting(Mechanism::Null))?;

@@ -42,6 +42,7 @@ impl FromStr for Address {
             Some(("tcp", rest)) => (rest, None),
             _ => (text, None),
         };
+
         let port = match is_tls {
             Some(true) => 443,
             Some(false) => 80,

@@ -36,6 +36,7 @@ pub(crate) fn grouped(program: Command) -> Command {
             }
         }
     }
+
     let _ = write!(
         text,
         "\n{header}Options:{header:#}\n{{options}}{{after-help}}"

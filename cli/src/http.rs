@@ -189,6 +189,7 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
         ureq::Error::Timeout(_) if node.is_there() => Hung(node.to_string()).into(),
         error => node.unreachable_error(&error),
     })?;
+
     let status = response.status();
     let body = response
         .body_mut()

@@ -68,6 +68,7 @@ impl<R: Read> Lines<R> {
         self.line.clear();
         self.number += 1;
         self.read(MAX_LINE_BYTES)?;
+
         if self.number == 1 {
             self.encoding = match self.line[..] {
                 [0xff, 0xfe, ..] => Encoding::Utf16(u16::from_le_bytes),
@@ -76,6 +77,7 @@ impl<R: Read> Lines<R> {
                 _ => Encoding::Bytes,
             };
         }
+
         if let Encoding::Utf16(unit) = self.encoding {
             self.decode_utf16(unit)?;
         }
@@ -87,6 +89,7 @@ impl<R: Read> Lines<R> {
         if line.is_empty() {
             return Ok(None);
         }
+
         let line = without_end(line);
         if !self.has_warned
             && let Some(doubt) = doubt(line)
@@ -97,6 +100,7 @@ impl<R: Read> Lines<R> {
                 self.number
             ));
         }
+
         Ok(Some(line))
     }
 
@@ -124,6 +128,7 @@ impl<R: Read> Lines<R> {
                 break;
             }
         }
+
         let (pairs, rest) = self.line.as_chunks();
         let text: Result<String, _> =
             char::decode_utf16(pairs.iter().map(|it| unit(*it))).collect();

@@ -57,6 +57,7 @@ pub(crate) fn start(settings: &Settings) -> Result<Filter> {
             .with_ansi(output::stderr_has_colour())
             .boxed(),
     };
+
     let logging = tracing_subscriber::registry().with(filter).with(lines);
     #[cfg(windows)]
     let logging = logging.with(crate::windows::log::warnings());

@@ -171,6 +171,7 @@ impl std::fmt::Display for Table {
             let end = if number < self.rows.len() { "\n" } else { "" };
             write!(f, "{}{end}", line.trim_end())?;
         }
+
         Ok(())
     }
 }

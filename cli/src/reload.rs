@@ -148,6 +148,7 @@ fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
     if fixed.is_empty() {
         return Ok(list(free));
     }
+
     Err(format!(
         "{}: restart the node for that, or put it back as it was",
         list(fixed)

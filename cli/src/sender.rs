@@ -43,6 +43,7 @@ impl Sender {
         let node = target.node();
         let patience = timeout.unwrap_or(NODE_TIMEOUT);
         client::reach_or(target, patience, |it, time| it.find(time).map(drop))?;
+
         let client = client::build(client::options(target).timeout(patience))?;
         let (verb, opened) = match to {
             Destination::Topic(topic) => ("publish", client::wait(client.publisher(topic))),
@@ -55,6 +56,7 @@ impl Sender {
             // This error names the flags.
             node.reach(Duration::ZERO)?;
         }
+
         let opened = opened.map_err(client::reason);
         Ok(Self {
             sender: opened.with_context(|| format!("cannot {verb} to {node}"))?,
@@ -82,6 +84,7 @@ impl Sender {
             }
             self.sender.check()?;
         }
+
         self.sent += 1;
         Ok(())
     }
@@ -104,6 +107,7 @@ impl Sender {
                 }))?;
                 self.sender.check()?;
             }
+
             match line {
                 Some(line) if admits(line)? => self.send(line)?,
                 Some(_) => {}

@@ -152,6 +152,7 @@ impl Settings {
             },
             ..origin
         });
+
         let from_file = Vec::from_iter(from_file);
         let from_flags = flags(&sources.flags)?;
         let mut overridden = warnings::replaced_rules(&from_file, &variables.settings, &from_flags);
@@ -161,6 +162,7 @@ impl Settings {
             &variables.settings,
             &from_flags,
         ));
+
         let given = from_file
             .into_iter()
             .chain(variables.settings)
@@ -227,6 +229,7 @@ impl Settings {
             *node = connection.max(*node);
             settings = fitted.with(&given)?;
         }
+
         if settings.node.name.is_empty() {
             // A container gets a new host name whenever it is created.
             let stored = settings
@@ -236,6 +239,7 @@ impl Settings {
                 .and_then(zmesh_node::disk::stored_name);
             settings.node.name = stored.map_or_else(host_name, Ok)?;
         }
+
         settings.written.resolve(&mut settings.node)?;
         settings.drop_rules_of_replaced_endpoints(&given);
         settings.check_ports()?;
@@ -281,6 +285,7 @@ impl Settings {
                 format!("port {port} leaves no room for the {name} after it: set --{name} too")
             }),
         };
+
         let gossip = node
             .gossip_port
             .map_or_else(|| following(1, "gossip-port"), Ok)?;

@@ -197,6 +197,7 @@ fn write_now(line: &[u8]) -> io::Result<()> {
     if let Some(written) = crate::windows::log::write(line.as_bytes()) {
         return written;
     }
+
     let mut stderr = io::stderr().lock();
     let mut rest = line.as_bytes();
     while !rest.is_empty() {
@@ -209,6 +210,7 @@ fn write_now(line: &[u8]) -> io::Result<()> {
             Err(error) => return Err(error),
         }
     }
+
     Ok(())
 }
 

@@ -75,6 +75,7 @@ pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
     if !rest.is_empty() {
         return Err(DecodeError::Malformed);
     }
+
     records.iter().try_for_each(Member::check)?;
     Ok(Packet {
         version,

@@ -213,12 +213,14 @@ impl Gossip {
         if self.conflict.lost {
             return;
         }
+
         self.join.due(context);
         self.probes.due(context);
         self.indirect.due(context);
         let mut deaths = suspicion::deaths(context);
         deaths.extend(self.unconfirmed.due(context.now));
         deaths.into_iter().for_each(|death| self.learn(death));
+
         let context = &mut self.context;
         self.reconnects.due(context);
         self.invitations.due(context);
@@ -423,6 +425,7 @@ impl Gossip {
         if self.conflict.lost {
             return Duration::MAX;
         }
+
         let context = &self.context;
         let suspicions = suspicion::deadlines(context).into_iter();
         let deadlines = [
@@ -437,6 +440,7 @@ impl Gossip {
             context.view.deadline(&context.config),
             self.next_housekeeping,
         ];
+
         let all = deadlines.into_iter().chain(suspicions.map(|(at, _)| at));
         all.min().unwrap_or(Duration::MAX)
     }

@@ -38,10 +38,12 @@ impl Lateness {
             self.worst = Some((id, took));
             return;
         };
+
         *longest -= *longest / fading;
         if took * LATE >= *longest {
             self.late_at = now;
         }
+
         if *worst == id {
             *longest = took.max(*longest);
         } else {

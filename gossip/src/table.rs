@@ -190,10 +190,12 @@ impl Table {
         let Some(entry) = self.entries.get_mut(&id) else {
             return self.insert(record, now, config);
         };
+
         let mut before = entry.before();
         let old_hash = if entry.counted { entry.hash } else { 0 };
         entry.member.age = entry.age(now);
         entry.stamped = now;
+
         let has_moved = entry.member.gossip != record.gossip;
         assert_eq!(entry.member.id, id, "an entry is stored under its id");
         if !entry.member.merge(record) {
@@ -202,20 +204,24 @@ impl Table {
                 false => Merge::Outdated,
             };
         }
+
         if has_moved {
             entry.path = Path::default();
             entry.refuses = false;
         }
+
         if entry.member.nonce != before.nonce {
             let member = entry.member.clone();
             *entry = Entry::new(member, now);
         } else {
             before.refuted = entry.update_suspicion(before, now);
         }
+
         if entry.member.is_live() && before.state == State::Dead {
             entry.recovered_at = Some(now);
             entry.path = Path::default();
         }
+
         entry.counted = true;
         entry.hash = hash(&entry.member);
         let change = old_hash ^ entry.hash;
@@ -232,6 +238,7 @@ impl Table {
             .copied()
             .filter(|id| *id != self.own && !self.is_live(*id))
             .collect();
+
         let mut gone = Vec::new();
         for id in tombstones {
             let Some(entry) = self.entries.get_mut(&id) else {
@@ -248,6 +255,7 @@ impl Table {
                 gone.push(id);
             }
         }
+
         gone
     }
 
@@ -303,6 +311,7 @@ impl Table {
             }
             (Ok(_), true) | (Err(_), false) => {}
         }
+
         let mut keep = |set: fn(&mut Self) -> &mut BTreeSet<NodeId>, holds: bool| {
             let set = set(self);
             if holds {

@@ -152,14 +152,17 @@ impl Drain {
         if !wait.is_zero() && self.progress.borrow().may_close_port() {
             self.data.ask(|driver| driver.expect_follower(false)).await;
         }
+
         let outcome = self.until(|progress| progress.outcome.is_some() || progress.over);
         let _ = tokio::time::timeout(wait, outcome).await;
         self.open_port().await;
         drop(held);
+
         let outcome = self.progress.borrow().outcome.clone();
         if let Some(outcome) = outcome {
             return Some(report::Drain::clone(&outcome));
         }
+
         self.progress.send_modify(|progress| {
             progress.following += 1;
             progress.reported_at = Some(Instant::now());
@@ -201,6 +204,7 @@ impl Drain {
                 driver.read(|core| core.router().stats()).dropped
             })
             .await;
+
         let begun = Some((Instant::now(), dropped.unwrap_or_default()));
         self.progress.send_modify(|progress| progress.begun = begun);
         tracing::info!(
@@ -218,12 +222,14 @@ impl Drain {
         let Some(mut report) = self.report("leaving").await else {
             return Ok(());
         };
+
         let ending = Ending {
             is_complete,
             is_disk_lost,
             has_backlog: unread.has_backlog,
             ..self.data.ask(Ending::of).await.unwrap_or_default()
         };
+
         let result = match ending.judge(&mut report) {
             Verdict::Drained => Ok(()),
             Verdict::NeededDisk => Err(lost_disk_text(&report)),
@@ -241,6 +247,7 @@ impl Drain {
         unread.count_as_dropped(&mut report);
         report.abandoned = self.data.ask(account::abandoned).await.unwrap_or_default();
         log_result(&report);
+
         let outcome = Some(Arc::new(report));
         self.progress
             .send_modify(|progress| progress.outcome = outcome);
@@ -252,6 +259,7 @@ impl Drain {
         let Some(drained) = self.data.ask(|driver| Arc::clone(&driver.drained)).await else {
             return;
         };
+
         let mut logged_at = Instant::now();
         while tokio::time::timeout(ASK_AGAIN, drained.notified())
             .await
@@ -263,6 +271,7 @@ impl Drain {
                 self.log_progress().await;
             }
         }
+
         if let Some(verified) = self.data.ask(Driver::verify_last_disk).await.flatten() {
             let _ = verified.await;
         }
@@ -272,6 +281,7 @@ impl Drain {
         let Some(report) = self.report("leaving").await else {
             return;
         };
+
         tracing::info!(
             waits_for = report.waits_for,
             tasks = report.tasks,

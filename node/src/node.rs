@@ -147,6 +147,7 @@ impl Node {
             events: events.clone(),
         })?;
         gossip.commands().set_edition(config.edition);
+
         let status = Arc::new(Latch::default());
         let (stop, stopped) = StopHandle::new();
         let (reload, reloads) = ReloadHandle::new();
@@ -289,6 +290,7 @@ fn spawn_control(
     let events = started.events;
     log_access(&config);
     apply_memory_limit(&config);
+
     let (to_http, http) = driver::http_channel();
     let (phase, phases) = watch::channel(Phase::Joining);
     let (views, view) = watch::channel(Arc::new(View::empty(gossip.watch().borrow().clone())));
@@ -307,6 +309,7 @@ fn spawn_control(
         view: view.clone(),
         events: started.for_clients,
     };
+
     let data = DataThread::start(data, settings, handles)?;
     let name = config.name.clone();
     let timeout = config.drain_timeout;
@@ -337,6 +340,7 @@ fn spawn_control(
         guard,
         dropped_log_lines: started.dropped_log_lines,
     };
+
     let channels = Channels {
         phase,
         views,
@@ -402,6 +406,7 @@ async fn control(
         channels.reloads,
         channels.endpoints,
     ));
+
     let http = tokio::spawn(control::serve(Arc::clone(&shared), channels.http));
     let ended = live(gossip, &shared, follow, channels.stopped, &channels.phase).await;
     // Answers that take too long are not sent.
@@ -458,6 +463,7 @@ async fn live(
             .emit(EventKind::NodeLeaving, &shared.name, &text, &[]);
         shared.drain.run().await.map_err(Fatal)
     };
+
     let bug = |thread| Fatal(format!("the {thread} thread has ended: this is a bug"));
     let ended = tokio::select! {
         // This order matters: a thread with a fatal error reports it before it ends.

@@ -59,6 +59,7 @@ impl Table {
         if members.is_empty() {
             return Self::empty();
         }
+
         let ring = Ring::new(&members);
         let mut walks: Vec<Walk> = Partition::all()
             .map(|it| Walk::from(hash::of_partition(it.get())))
@@ -72,6 +73,7 @@ impl Table {
                 rows[index] = row(owner, &mut walks[index], &ring);
             }
         }
+
         Self {
             members: members.iter().map(|member| member.id).collect(),
             rows,

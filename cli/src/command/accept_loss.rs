@@ -38,6 +38,7 @@ pub(crate) fn run(args: &AcceptLossArgs) -> Result<Outcome> {
     {
         return Ok(Outcome::Negative);
     }
+
     let node = args.ask.target.node();
     let body = match http::post(node, "accept-loss", &[])? {
         Answer::Yes(body) => body,
@@ -54,6 +55,7 @@ pub(crate) fn run(args: &AcceptLossArgs) -> Result<Outcome> {
     if silent.is_empty() {
         return Ok(Outcome::Done);
     }
+
     let silent = printable(&silent.join(", "));
     stderr::print(&format!("not confirmed by {silent}: try again"));
     Ok(Outcome::Negative)

@@ -112,6 +112,7 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<Outcome> {
         path.as_os_str() != "-",
         "a backup needs a file: name one instead of -"
     );
+
     let partial = path.with_extension(format!("{}.part", std::process::id()));
     let saved = patiently(|| save(node, &partial, path, false));
     // Hand-offs to full disks never end, and that is when a backup is needed most.
@@ -153,6 +154,7 @@ impl Saved {
         if let Some(previous) = &self.previous {
             text += &format!("\nThe earlier backup has much more data, and stays as {previous}");
         }
+
         if !self.missing.is_empty() {
             let names = Vec::from_iter(self.missing.iter().cloned()).join(", ");
             let names = printable(&names);
@@ -162,6 +164,7 @@ impl Saved {
                  `zmesh accept-loss`. Remove a node that will not return with `zmesh forget`"
             );
         }
+
         text
     }
 }
@@ -194,22 +197,26 @@ fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Sa
             next = page.next;
         }
     }
+
     // A queue that has moved in between may be in no page.
     let members = |plan: &BackupPlan| plan.nodes.first().map(|it| it.members_hash.clone());
     if members(&plan()?) != members(&before) {
         bail!(NotNow("the members keep changing".into()));
     }
+
     let missing = missing_in(&before);
     let mut path = path.to_path_buf();
     if path.exists() && !missing.is_empty() {
         path.as_mut_os_string().push(".incomplete");
     }
+
     let previous = keep_if_larger(&path, &file)?;
     file.finish(partial, &path)?;
     if is_last {
         // Both nodes of a hand-off have sent its tasks.
         tasks = DataFile::load(&path)?.tasks() as u64;
     }
+
     let file = path.display().to_string();
     Ok(Saved {
         tasks,
@@ -270,18 +277,21 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
         "{} is no file: name a backup, or the zmesh.redb in a data folder",
         path.display()
     );
+
     let rows = DataFile::load(path);
     let mut rows = rows.with_context(|| format!("cannot read {}", path.display()))?;
     scope::restrict(&mut rows, &args.queue)?;
     if let Some(note) = scope::pauses(&rows) {
         stderr::print(&note);
     }
+
     if let Some(warning) = scope::repeats(&rows).filter(|_| args.again && args.queue.is_empty()) {
         stderr::print(&warning);
         if !args.confirm.ask("Repeat them all?")? {
             return Ok(Outcome::Negative);
         }
     }
+
     let bar = progress_bar((rows.tasks() + rows.topics()) as u64);
     let query = [("again", if args.again { "true" } else { "false" })];
     let mut all = Restored::default();
@@ -299,6 +309,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
         all.add(restored.context("the restore has stopped, and can be repeated")?);
         bar.set_position(all.total());
     }
+
     drop(bar);
     output::print(&match args.ask.json {
         true => serde_json::to_string(&all)?,
@@ -323,6 +334,7 @@ fn summary(all: &Restored, again: bool) -> String {
     if all.tasks.refused > 0 {
         lines.push("Some queues are full: raise their limits or start workers, and repeat.".into());
     }
+
     if all.topics.refused > 0 {
         lines.push(
             "Some topics have no `keep` rule, or exceed kept-size: fix this, and repeat.".into(),

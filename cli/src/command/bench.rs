@@ -184,6 +184,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
         output::print(&said)?;
         return Ok(Outcome::Done);
     }
+
     anyhow::ensure!(
         args.mode == Mode::Compare || !args.start,
         "--start goes with compare and request; for other runs start a mesh with `zmesh dev`"
@@ -192,6 +193,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
         args.mode != Mode::Compare || !args.direct,
         "compare measures direct connections anyway: leave --direct out"
     );
+
     let (_started, paths) = match args.direct {
         true => Default::default(),
         false => args.paths()?,
@@ -202,12 +204,14 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
     for route in plans.iter().filter_map(route::describe) {
         stderr::print(&format!("route: {route}"));
     }
+
     let report = measure(args, &plans)?;
     output::print(&if args.json {
         report.to_json()
     } else {
         report.to_string()
     })?;
+
     match report.lost() {
         0 => Ok(Outcome::Done),
         lost => {
@@ -258,6 +262,7 @@ impl BenchArgs {
                 is_encrypted: false,
             });
         }
+
         if self.bare {
             let Path::Mesh { from, to } = paths[0].clone() else {
                 anyhow::bail!("the clients of --bare have no encryption: use a mesh without a key");
@@ -273,6 +278,7 @@ impl BenchArgs {
             nodes <= self.subscribers.into(),
             "--to names {nodes} nodes, and each needs a subscriber: give --subscribers {nodes}"
         );
+
         let from = self.from.as_ref().unwrap_or(self.target.node());
         let to = match nodes {
             0 => std::slice::from_ref(self.target.node()),
@@ -324,6 +330,7 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
     if !matches!(args.mode, Mode::Request | Mode::Queue) {
         return Ok(None);
     }
+
     anyhow::ensure!(
         !args.direct,
         "requests and tasks go through a node: leave --direct out"
@@ -332,6 +339,7 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
         args.to.len() <= 1,
         "requests and tasks go to a worker at one node: give --to once"
     );
+
     let size = args.size as usize;
     let count = args.count();
     let timeout = args.timeout;
@@ -390,6 +398,7 @@ fn measure(args: &BenchArgs, plans: &[Plan]) -> Result<Report> {
             }
         }
     }
+
     if args.mode != Mode::Throughput {
         for run in 1..=runs {
             for (plan, results) in plans.iter().zip(&mut report.latency) {
@@ -402,5 +411,6 @@ fn measure(args: &BenchArgs, plans: &[Plan]) -> Result<Report> {
             }
         }
     }
+
     Ok(report)
 }

@@ -164,6 +164,7 @@ fn check(args: &CheckArgs, seen: Seen) -> Checked {
             (found, Some(second), dropped.values().sum())
         }
     };
+
     let worst = |level| findings.iter().any(|finding| finding.level == level);
     // A known critical problem matters more than an unknown state.
     let levels = [Level::Critical, Level::Unknown, Level::Warning];

@@ -42,6 +42,7 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
     {
         stderr::print(&warning);
     }
+
     if !args.confirm.ask(&question(&args.prefix, found.as_ref()))? {
         return Ok(Outcome::Negative);
     }
@@ -67,6 +68,7 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
             break;
         }
     }
+
     output::print(&match args.ask.json {
         true => serde_json::to_string(&all)?,
         false => format!("deleted the values of {}", counted(all.topics, "topic")),

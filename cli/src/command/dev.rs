@@ -98,6 +98,7 @@ fn client_ports(args: &DevArgs) -> Result<Vec<u16>> {
     if args.port == 0 {
         return Ok(vec![0; usize::from(nodes)]);
     }
+
     let last = u32::from(args.port) + u32::from(PORT_STEP) * u32::from(nodes - 1) + 2;
     ensure!(
         last <= u32::from(u16::MAX),
@@ -105,6 +106,7 @@ fn client_ports(args: &DevArgs) -> Result<Vec<u16>> {
         nodes,
         args.port
     );
+
     let ports: Vec<u16> = (0..nodes).map(|i| args.port + PORT_STEP * i).collect();
     for port in ports.iter().flat_map(|port| *port..=*port + 2) {
         if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
@@ -114,6 +116,7 @@ fn client_ports(args: &DevArgs) -> Result<Vec<u16>> {
             );
         }
     }
+
     Ok(ports)
 }
 
@@ -180,16 +183,19 @@ impl Mesh {
         let mut seed = seed_of_restart(args);
         self.children
             .push(Child::start(0, ports[0], None, &self.flags, events)?);
+
         if seed.is_none() {
             if !self.wait_until(all_ready)? {
                 return Ok(());
             }
             seed = self.children[0].ready.as_ref().map(|it| it.gossip.clone());
         }
+
         for (number, port) in ports.iter().enumerate().take(args.nodes.into()).skip(1) {
             let child = Child::start(number, *port, seed.as_deref(), &self.flags, events)?;
             self.children.push(child);
         }
+
         if !self.wait_until(all_ready)? || !self.wait_until(all_agree)? {
             return Ok(());
         }
@@ -201,6 +207,7 @@ impl Mesh {
             self.children
                 .push(Child::start(number, *port, None, &self.flags, events)?);
         }
+
         if self.wait_until(all_ready)? && self.wait_until(have_dialed)? {
             self.watch(args, events)?;
         }
@@ -266,6 +273,7 @@ impl Mesh {
                 Ok(Event::Stop) | Err(_) => break,
             }
         }
+
         if let Some(demo) = demo.filter(|_| args.data_dir.is_none()) {
             demo.clear(&ready[..args.nodes.into()]);
         }
@@ -281,6 +289,7 @@ impl Mesh {
             ("LINKS", Left),
             ("PID", Right),
         ];
+
         let mut table = Table::new(&columns);
         for (child, ready) in self.children.iter().zip(ready) {
             table.row([
@@ -291,6 +300,7 @@ impl Mesh {
                 child.pid().to_string(),
             ]);
         }
+
         let program = quoted(&child::program());
         let first = ready.first().map_or("", |ready| ready.client.as_str());
         let last = ready.last().map_or("", |ready| ready.client.as_str());
@@ -319,6 +329,7 @@ impl Mesh {
         for child in &mut self.children {
             child.ask_to_end();
         }
+
         let deadline = Instant::now() + STOP_TIMEOUT;
         while !self.all_ended() {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -328,10 +339,12 @@ impl Mesh {
                 Err(_) => break,
             }
         }
+
         for child in self.children.iter_mut().filter(|child| !child.ended) {
             stderr::print(&format!("{} did not end in time and is killed", child.name));
             child.kill();
         }
+
         let deadline = Instant::now() + stderr::TIMEOUT;
         for child in &self.children {
             child.wait_for_log(deadline);

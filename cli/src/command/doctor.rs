@@ -85,6 +85,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
         })?;
         return Ok(Outcome::Done);
     }
+
     let survey = Survey::take(args.ask.target.node(), &args.others)?;
     let mut diagnosis = Diagnosis::default();
     ways::judge(&survey, &mut diagnosis);
@@ -92,6 +93,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
     members::judge(&survey, &mut diagnosis);
     endpoints::judge(&survey.mesh, &mut diagnosis);
     note_uplink(&survey, &mut diagnosis);
+
     let well = diagnosis.problems.is_empty();
     let text = if args.ask.json {
         serde_json::to_string(&json!({

@@ -47,6 +47,7 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     if args.ask.target.has_several() {
         bail!("this stops one node: name exactly one with --node");
     }
+
     let node = args.ask.target.node();
     let (mut body, mut report) = read(node, http::post(node, "drain", &[])?)?;
     stderr::print(&format!("{} is leaving", printable(&report.node)));
@@ -60,12 +61,14 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
             stderr::print(&progress(&report));
         }
     }
+
     wait_for_end(node);
     output::print(&if args.ask.json {
         body
     } else {
         summary(&report) + &abandoned(&report)
     })?;
+
     let nothing_lost =
         report.state == "drained" && report.topics == 0 && report.dropped_messages.is_empty();
     Ok(match nothing_lost {
@@ -143,6 +146,7 @@ fn summary(report: &Drain) -> String {
     if report.state == "drained" {
         return format!("{name} drained in {seconds:.1} s: {dropped}");
     }
+
     let left = left(report);
     let mut lines = vec![format!(
         "{name} ended after {seconds:.0} s, before everything was delivered: {dropped}, \
@@ -157,6 +161,7 @@ fn summary(report: &Drain) -> String {
         };
         lines.push(format!("  {kind} {peer} has not read {unread}"));
     }
+
     for node in &report.nodes {
         let name = printable(&node.name);
         if node.undone.messages > 0 {
@@ -169,6 +174,7 @@ fn summary(report: &Drain) -> String {
             ));
         }
     }
+
     if report.tasks + report.topics > 0 && seconds >= report.timeout_seconds {
         lines.push(UNFINISHED_MOVE.into());
     }
@@ -211,6 +217,7 @@ fn left(report: &Drain) -> String {
             "whose last values are not handed off",
         ),
     ];
+
     let counts = counts.into_iter().filter(|(count, ..)| *count > 0);
     parts.extend(counts.map(|(count, noun, which)| format!("{} {which}", counted(count, noun))));
     if parts.is_empty() && !report.clients.is_empty() {

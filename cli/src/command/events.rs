@@ -68,6 +68,7 @@ pub(crate) fn run(args: &EventsArgs) -> Result<Outcome> {
         output.flush()?;
         left -= 1;
     }
+
     Ok(Outcome::Done)
 }
 

@@ -56,6 +56,7 @@ fn text(report: &Explain) -> String {
         let note = "a work queue has this name, but gets only pushed tasks: see `zmesh queue`";
         rows.push(("note", note.into()));
     }
+
     let rows = rows
         .iter()
         .map(|(name, value)| format!("{name:<11} {}", printable(value)));
@@ -90,6 +91,7 @@ fn wanted_by(report: &Explain) -> String {
             counted(nodes.len() as u64, "node")
         )
     });
+
     let all = Vec::from_iter(subscribers.into_iter().chain(other_receivers(report)));
     match all.is_empty() {
         true if report.kept => "none: only its last values are stored".into(),
@@ -149,6 +151,7 @@ fn note(report: &Explain, node: &ExplainNode) -> String {
     if let Some(error) = &node.error {
         return format!("did not answer: {error}");
     }
+
     let owner = (has_owner(report) && node.name == report.owner).then(|| "owner".to_string());
     let other = (has_owner(report) && node.owner != report.owner)
         .then(|| format!("thinks that {} is the owner: views differ", node.owner));
@@ -159,6 +162,7 @@ fn note(report: &Explain, node: &ExplainNode) -> String {
                 node.owner, node.sends_to
             )
         });
+
     let moving = node
         .moving
         .then(|| "moving: waits for the old owner".to_string());

@@ -39,6 +39,7 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<Outcome> {
             return Ok(Outcome::Negative);
         }
     };
+
     let Forgotten { name, silent, .. } = http::read(node, &body)?;
     output::print(&match args.ask.json {
         true => body,
@@ -47,6 +48,7 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<Outcome> {
     if silent.is_empty() {
         return Ok(Outcome::Done);
     }
+
     let silent = printable(&silent.join(", "));
     stderr::print(&format!(
         "not confirmed by {silent}: run `zmesh check`, and try again"

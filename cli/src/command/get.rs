@@ -61,6 +61,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
         ensure!(!args.age, "--age needs the secret key of the mesh");
         return read_as_client(args);
     }
+
     let node = args.ask.target.node();
     let mut all = Values::default();
     let mut after: Option<String> = None;
@@ -70,6 +71,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
         let mut query = vec![("prefix", args.prefix.as_str())];
         query.extend(after.as_deref().map(|after| ("after", after)));
         query.extend(args.age.then_some(("ages", "true")));
+
         let body = match http::get(node, "values", &query)? {
             Answer::Yes(body) => body,
             Answer::No(reason) => {
@@ -77,11 +79,13 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
                 return Ok(Outcome::Negative);
             }
         };
+
         let page: Values = http::read(node, &body)?;
         if args.age {
             let AgedPage { values } = http::read(node, &body)?;
             ages.extend(values.into_iter().map(|it| (it.topic, it.age_seconds)));
         }
+
         missing.add(&body);
         after = page.next;
         all.silent.extend(page.silent);
@@ -90,6 +94,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
             break;
         }
     }
+
     all.silent.sort_unstable();
     all.silent.dedup();
     // A part is only printed if asking again would not complete it.
@@ -99,6 +104,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     if all.silent.is_empty() || !missing.is_empty() {
         return Ok(missing.report());
     }
+
     let silent = output::printable(&all.silent.join(", "));
     stderr::print(&format!(
         "some topics are missing, because these nodes did not answer: {silent}; try again"

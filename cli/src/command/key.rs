@@ -45,6 +45,7 @@ pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
     if let Some(path) = &args.http_password {
         output::print(&format!("{}\n", http_token(&read_secret(path)?)))?;
     }
+
     if let Some(path) = &args.read_only_password {
         let password = match read_secret(path) {
             Ok(key) => http_token(&key),
@@ -56,6 +57,7 @@ pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
         };
         output::print(&format!("{}\n", read_only_password(&password)))?;
     }
+
     if let Some(path) = &args.token_key {
         output::print(&format!("{}\n", token_key(&read_secret(path)?)))?;
     }
@@ -66,6 +68,7 @@ pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
     if name.ends_with(".key") || name.ends_with(".key_secret") {
         bail!("give the name without .key: the extensions are added");
     }
+
     let pair = KeyPair::generate();
     let secret = PathBuf::from(format!("{name}.key_secret"));
     let public = PathBuf::from(format!("{name}.key"));
@@ -75,6 +78,7 @@ pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
         let _ = std::fs::remove_file(&secret);
         return Err(error);
     }
+
     output::print(&format!(
         "{}   public key: {}\n{}   secret key\n",
         public.display(),
@@ -93,6 +97,7 @@ pub(super) fn write(path: &Path, text: &str, is_secret: bool) -> Result<()> {
         use std::os::unix::fs::OpenOptionsExt;
         options.mode(0o600);
     }
+
     #[cfg(not(unix))]
     let _ = is_secret;
     let shown = path.display();
@@ -104,6 +109,7 @@ pub(super) fn write(path: &Path, text: &str, is_secret: bool) -> Result<()> {
         }
         _ => anyhow::Error::new(error).context(format!("cannot write {shown}")),
     })?;
+
     let written = file
         .write_all(text.as_bytes())
         .and_then(|()| file.sync_all());

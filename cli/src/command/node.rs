@@ -66,6 +66,7 @@ impl clap::Args for NodeArgs {
             .help(
                 "Print the settings as a TOML file, and fail if a node would not start with them",
             );
+
         // `zmesh dev` stops its nodes this way. It also works if `zmesh dev` is killed, and on
         // every platform.
         let stop_with_stdin = Arg::new("stop-with-stdin")
@@ -165,10 +166,12 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     #[cfg(unix)]
     signals::survive_file_limit()?;
     stderr::start();
+
     let sources = args.sources(std::env::vars_os().collect());
     if args.print_config {
         return print_config(sources);
     }
+
     let sources = sources.in_this_process();
     let mut settings = Settings::without_files(&sources)?;
     let filter = logging::start(&settings)?;
@@ -177,15 +180,18 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     if let Some(text) = sources.warning() {
         tracing::warn!("{text}");
     }
+
     // This warns about files that other users can read, so it comes after the start of the log.
     settings.read_files()?;
     let config = sources.config().map(|it| it.display().to_string());
     tracing::info!(version = crate::version(), config, "starting");
+
     let node = Node::start(settings.node.clone(), stderr::dropped)?;
     stop_on_request(&node, args.stop_with_stdin)?;
     let bind = settings.node.bind;
     let token = Arc::new(LocalToken::new(bind, node.client_port()));
     token.update(&settings.node.security);
+
     let shared_token = Arc::clone(&token);
     let reload = node.reload_handle();
     let reloader = Reloader::new(sources, settings, filter, shared_token, reload);
@@ -199,6 +205,7 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
         crate::reload::socket::Listening::start(address, move || reload())
             .inspect_err(|error| tracing::info!(%error, "no socket for `zmesh reload`: use SIGHUP"))
     };
+
     // The node logs the result.
     hangups.on_each(move || drop(reload()))?;
     // A stop request during the join is not a failure.
@@ -213,6 +220,7 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
         manager.stopping(timeout);
         node.follow_drain(|progress| manager.show(progress));
     }
+
     let ended = node.wait();
     token.remove();
     ended?;

@@ -77,6 +77,7 @@ pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
     if args.ack || args.idempotency_key.is_some() {
         return publish_acked(args, &payloads);
     }
+
     let mut sender = Sender::open(&args.target, Destination::Topic(&args.topic), args.timeout)?;
     let mut blank_lines = BlankLines::new(args);
     let done = match payloads.as_slice() {
@@ -104,10 +105,12 @@ fn publish_acked(args: &PubArgs, payloads: &[Vec<u8>]) -> Result<Outcome> {
             "an --id is the name of one message: give one payload"
         );
     }
+
     ensure!(
         args.idempotency_key.is_none() || payloads.len() == 1,
         "an --idempotency-key is the name of one message: give one payload"
     );
+
     let mut acked = Acked::open(args)?;
     if payloads.is_empty() {
         let mut lines = Lines::stdin();
@@ -118,6 +121,7 @@ fn publish_acked(args: &PubArgs, payloads: &[Vec<u8>]) -> Result<Outcome> {
             }
         }
     }
+
     for payload in payloads {
         acked.send(payload)?;
     }

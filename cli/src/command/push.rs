@@ -73,6 +73,7 @@ pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
     if is_reserved(args.queue.as_bytes()) {
         bail!("{RESERVED_RULE}: choose another queue");
     }
+
     if args.body.len() > 1 && args.body.iter().all(|it| Path::new(it).is_file()) {
         stderr::print(&format!(
             "these {} file names are the frames of one task. For a task each, send one name a \
@@ -80,6 +81,7 @@ pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
             args.body.len()
         ));
     }
+
     let body = payload::frames(&args.body, args.file.as_deref())?;
     let is_named = args.id.is_some() || args.idempotency_key.is_some();
     let (sent, refused) = match args.ack || args.track || args.after.is_some() || is_named {
@@ -104,10 +106,12 @@ fn push_acked(args: &PushArgs, body: Vec<Vec<u8>>) -> Result<(u64, u64)> {
             "an --id is the name of one task: give its frames or --file"
         );
     }
+
     ensure!(
         args.idempotency_key.is_none() || !body.is_empty(),
         "an --idempotency-key is the name of one task: give its frames or --file"
     );
+
     let is_in_range = args.after.is_none_or(|it| it <= MAX_DELAY);
     ensure!(is_in_range, "--after is at most 366 days");
     let mut pusher = Pusher::open(args)?;

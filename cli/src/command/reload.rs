@@ -76,6 +76,7 @@ fn choose(args: &ReloadArgs) -> Result<LocalNode> {
             list.join(", ")
         );
     }
+
     nodes.pop().context(
         "found no such node on this host: run this as the node's user, with the same \
          XDG_RUNTIME_DIR, or send the node a SIGHUP",

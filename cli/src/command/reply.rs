@@ -74,6 +74,7 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
         drop(client::within(Some(worker::LINGER), server.close()));
         return Err(error);
     }
+
     if let Err(error) = client::wait(server.close()) {
         stderr::print(&format!("warning: the last reply may be lost: {error}"));
     }
@@ -103,6 +104,7 @@ fn answer(args: &ReplyArgs, request: &Frames, reply: Reply) -> Result<()> {
     } else {
         reply.send(&answer);
     }
+
     if !args.json {
         return Ok(());
     }

@@ -93,6 +93,7 @@ pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
         let body: Vec<&[u8]> = body.iter().map(Vec::as_slice).collect();
         asking.ask(&body)?;
     }
+
     Ok(match asking.failed {
         true => Outcome::Negative,
         false => Outcome::Done,
@@ -131,6 +132,7 @@ impl Asking<'_> {
             replied += u64::from(reply.is_ok());
             self.print(reply)?;
         }
+
         let Some(asked) = replies.asked() else {
             return Ok(());
         };
@@ -139,6 +141,7 @@ impl Asking<'_> {
             stderr::print(&format!("{replied} of {asked} workers have replied"));
             return Ok(());
         }
+
         self.output
             .line(&json!({ "replied": replied, "asked": asked }).to_string())?;
         self.output.flush()

@@ -104,6 +104,7 @@ pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
     if args.last {
         return last::run(args);
     }
+
     let mut subscription = subscribe(args)?;
     let mut readiness = Readiness::of(&prefixes(args));
     let mut output = Output::stdout();
@@ -112,6 +113,7 @@ pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
         let Some(first) = client::within(args.timeout, client::receive(&mut subscription)) else {
             return Ok(Outcome::Negative);
         };
+
         // An error comes again with the next wait.
         let waiting = std::iter::from_fn(|| subscription.receive().now_or_never()?.ok()?);
         for message in std::iter::once(first?).chain(waiting).take(BATCH) {
@@ -128,8 +130,10 @@ pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
                 break;
             }
         }
+
         output.flush()?;
     }
+
     Ok(Outcome::Done)
 }
 
@@ -148,6 +152,7 @@ fn subscribe(args: &SubArgs) -> Result<Subscription> {
         .timeout
         .map_or(NODE_TIMEOUT, |timeout| timeout.min(NODE_TIMEOUT));
     client::reach_or(&args.target, patience, |it, time| it.reach(time).map(drop))?;
+
     let report = client::reporter(&args.target);
     let has_several = args.target.has_several();
     let open = AtomicUsize::new(0);
@@ -165,6 +170,7 @@ fn subscribe(args: &SubArgs) -> Result<Subscription> {
         }
         report(event);
     });
+
     let client = client::build(options)?;
     let prefixes = Vec::from_iter(prefixes(args).into_iter().map(str::as_bytes));
     // Each node has its own system topics, and the user means those of the first.
@@ -202,6 +208,7 @@ fn is_drop_notice(args: &SubArgs, frames: &[Vec<u8>]) -> bool {
         stderr::print("messages may be missing here, because an uplink was new, down or too slow");
         return true;
     }
+
     let what = match &*count {
         "1" => "message is",
         _ => "messages are",

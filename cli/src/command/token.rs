@@ -50,6 +50,7 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
         (1..=255).contains(&args.name.len()),
         "a client has a name of 1 to 255 bytes"
     );
+
     for (_, prefix) in &args.only {
         text::hint_at_wildcard(prefix);
         if prefix.contains(char::is_whitespace) {
@@ -58,6 +59,7 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
             ));
         }
     }
+
     let key = token_key(&read_secret(Path::new(path))?);
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let expires = now.saturating_add(args.expires).as_secs_f64().ceil() as u64;
@@ -66,6 +68,7 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
         let prefixes = args.only.iter().filter(|it| it.0 == *right);
         narrowed.insert(right.name().into(), prefixes.map(|it| &*it.1).collect());
     }
+
     let claims = match args.only.is_empty() {
         true => json!({"sub": args.name, "exp": expires}),
         false => json!({"zmesh": narrowed, "exp": expires}),

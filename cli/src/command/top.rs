@@ -84,6 +84,7 @@ fn plain(history: &History) -> String {
         true => "Findings\nnone".into(),
         false => format!("Findings\n{}", findings.join("\n")),
     });
+
     for section in Section::ALL {
         let mut grid = Grid::of(section, history);
         let (column, reverse) = section.first_order();
@@ -95,5 +96,6 @@ fn plain(history: &History) -> String {
         };
         parts.push(format!("{title}\n{table}"));
     }
+
     parts.join("\n\n")
 }

@@ -46,6 +46,7 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
     if let Some(id) = &args.request {
         return request::run(args, id);
     }
+
     let node = args.ask.target.node();
     let topic = args.topic.as_deref().unwrap_or_default();
     let body = match http::post(node, "trace", &[("topic", topic)])? {
@@ -55,6 +56,7 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
             return Ok(Outcome::Negative);
         }
     };
+
     let report: Trace = http::read(node, &body)?;
     output::print(&match args.ask.json {
         true => body,
@@ -90,6 +92,7 @@ fn text(report: &Trace) -> String {
         };
         table.row([after, hop.node.clone(), step(hop).into(), detail(hop)]);
     }
+
     let mut lines = vec![
         format!(
             "topic {}, partition {}",
@@ -99,6 +102,7 @@ fn text(report: &Trace) -> String {
         table.to_string(),
     ];
     lines.extend(end(report));
+
     let errors = report.errors.iter();
     lines.extend(
         errors.map(|(name, error)| {

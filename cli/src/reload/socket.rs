@@ -48,6 +48,7 @@ impl Listening {
         for folder in folders() {
             bound = bound.or_else(|_| bind(&folder, address));
         }
+
         let (listener, listening) = bound?;
         let serve = move || {
             for stream in listener.incoming() {
@@ -58,6 +59,7 @@ impl Listening {
                 }
             }
         };
+
         let thread = std::thread::Builder::new().name("reload-socket".into());
         thread.spawn(serve).map(|_| listening)
     }

@@ -123,6 +123,7 @@ fn inherit<R: Named>(written: &Written<R>, all: &[Written<R>]) -> (R, KeyOrigins
             }
         }
     }
+
     for key in rule.yield_to(&written.own) {
         origins.insert(key, rule.name().to_owned());
     }

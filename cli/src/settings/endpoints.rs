@@ -66,6 +66,7 @@ impl EndpointSetting {
         if let Some(path) = key.take_if(|it| folder.join(it.to_string()).exists()) {
             self.server_key_file = Some(path.to_string().into());
         }
+
         for path in self
             .server_key_file
             .iter_mut()
@@ -73,6 +74,7 @@ impl EndpointSetting {
         {
             *path = folder.join(&*path);
         }
+
         if let Some(path) = &mut self.key_file {
             // A secret key in place of a path must stay recognizable, so that no error shows it.
             let joined = folder.join(&*path);
@@ -110,6 +112,7 @@ impl EndpointSetting {
             ("password-file", text(path(&self.password_file))),
             ("client", text(it.client.clone())),
         ];
+
         let values = values.into_iter();
         values.filter_map(|(key, it)| Some((key, it?))).collect()
     }

@@ -34,6 +34,7 @@ pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
             bail!("unknown variable {name}; the nearest that exists is {meant}");
         }
     }
+
     let value_of = |wanted: &str| {
         ours.iter()
             .find(|(name, _)| *name == wanted)
@@ -56,6 +57,7 @@ pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
             location,
         });
     }
+
     Ok(Variables {
         config: value_of(CONFIG).map(PathBuf::from),
         settings,

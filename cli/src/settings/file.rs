@@ -41,6 +41,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
         let hint = hint.map_or(String::new(), |it| format!(": {it}"));
         anyhow::anyhow!("{name}:{line}: {message}{hint}")
     })?;
+
     let mut settings = Vec::new();
     for (key, value) in table.get_ref() {
         let start = key.span().start;
@@ -48,6 +49,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
         let Some(setting) = find(key.get_ref()) else {
             bail!("{name}:{line}: {}", unknown(key.get_ref()));
         };
+
         let located = |(at, refusal): tables::RefusalAt| {
             anyhow::anyhow!("{name}:{}: {refusal}", line_of(text, at))
         };
@@ -75,6 +77,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
             }
             _ => given(value.get_ref()),
         };
+
         let location = format!(
             "{name}:{line}: {} = {}",
             setting.name,
@@ -89,6 +92,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
             },
         ));
     }
+
     settings.sort_by_key(|(start, _)| *start);
     Ok(settings.into_iter().map(|(_, origin)| origin).collect())
 }

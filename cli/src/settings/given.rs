@@ -349,6 +349,7 @@ impl Given {
             Self::Tunnels(all) => format!("{} tunnels", all.len()),
             Self::Other(kind) => (*kind).to_string(),
         };
+
         let mut short: String = whole
             .chars()
             .take(80)

@@ -33,6 +33,7 @@ fn of_groups(groups: &str, mount: &Path) -> Option<u64> {
             files.extend(names.iter().map(|name| folder.join(name)));
         }
     }
+
     let read = |file| std::fs::read_to_string(file).ok()?.trim().parse().ok();
     let limits = files.into_iter().filter_map(read);
     limits.filter(|bytes| *bytes < UNLIMITED).min()

@@ -162,6 +162,7 @@ pub(super) fn of_tables<R: Named>(
         for key in R::SUBJECTS {
             names.extend(table.read(key, |it| rule_name::<R>(key, &it.text()?))?);
         }
+
         let mut rule = match (names.pop(), names.is_empty()) {
             (Some(name), true) => Writer::named(name),
             (name, _) => {

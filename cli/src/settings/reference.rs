@@ -101,6 +101,7 @@ fn describe(setting: &Setting) -> Result<NodeSetting> {
         Some(Shown::List(all)) if !all.is_empty() => code(all.join(",")),
         _ => chosen.map_or(derived, |it| it.1).into(),
     };
+
     let stop = if help.ends_with('…') { "" } else { "." };
     let meaning = match is_table {
         true => setting.details.into(),
@@ -153,6 +154,7 @@ fn table(name: &str) -> Result<Table> {
         "[[{name}]] has the keys {:?}, but cli/src/settings/reference describes {described:?}",
         table.accepted
     );
+
     for key in &mut table.keys {
         let start = format!("{} =", key.name);
         let others = table.in_file.iter().filter(|it| !it.starts_with(&start));
@@ -163,6 +165,7 @@ fn table(name: &str) -> Result<Table> {
             values(&file::parse("", &text).err()?.to_string(), &key.meaning)
         });
     }
+
     Ok(table)
 }
 

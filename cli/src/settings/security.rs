@@ -185,6 +185,7 @@ fn read_clients(folder: &Path) -> Result<BTreeMap<PublicKey, String>> {
             "{name} has more than {MAX_CLIENTS} files: is it the right folder?"
         );
     }
+
     Ok(clients)
 }
 

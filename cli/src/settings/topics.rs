@@ -162,6 +162,7 @@ impl Values {
         if is_feed && self.notifies_expiry == Some(true) {
             return Err("the subscribers of a feed have no values: remove notify-expiry".into());
         }
+
         let rule = TopicRule {
             prefix,
             order: match keep {
@@ -175,6 +176,7 @@ impl Values {
             is_feed,
             is_removed: false,
         };
+
         let names_feed = self.is_feed.is_some();
         Ok(StatedRule { rule, names_feed })
     }

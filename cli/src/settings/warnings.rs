@@ -30,6 +30,7 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
         .filter_map(|(setting, prefix)| {
             Some(format!("{setting}: {}", wildcard_hint(prefix.as_bytes())?))
         });
+
     let open = rules
         .iter()
         .flat_map(|it| [open_rights(it), open_names(it), literal_placeholder(it)]);
@@ -51,6 +52,7 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
              a `{prefix}` without * matches several"
         )
     });
+
     let doubled = config.work_queue_rules.iter();
     let doubled = doubled.filter_map(|it| doubled_group_mark(&it.name));
     let incomplete = config.rule_origins.incomplete.iter();

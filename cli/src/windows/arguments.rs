@@ -16,6 +16,7 @@ pub(super) fn absolute(sources: &Sources) -> Result<Vec<OsString>> {
     if let Some(file) = &sources.file {
         arguments.push(option("config", std::path::absolute(file)?));
     }
+
     for (name, given) in &sources.flags {
         if PATHS.contains(name) || *name == DATA_DIR && given.path().is_ok() {
             let paths = match given {
@@ -36,6 +37,7 @@ pub(super) fn absolute(sources: &Sources) -> Result<Vec<OsString>> {
             arguments.push(option(name, value));
         }
     }
+
     Ok(arguments)
 }
 

@@ -62,15 +62,18 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
     let settings = Settings::load(&sources)?;
     // The host is not checked, because the service runs as another user.
     settings.node.check()?;
+
     let has_name = sources.file.is_some() || sources.flags.iter().any(|(flag, _)| *flag == "name");
     ensure!(
         name == SERVICE || has_name,
         "the nodes of a host need different names: give this one another --node-name"
     );
+
     let ports = args.firewall.then(|| ports(&settings)).transpose()?;
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let mut arguments: Vec<OsString> = vec!["service".into(), "run".into()];
     arguments.extend(arguments::absolute(&sources)?);
+
     let is_given = sources.flags.iter().any(|(flag, _)| *flag == DATA_DIR);
     let mut data_dir = settings.node.data_dir.clone();
     if data_dir.is_none() && !is_given {
@@ -80,6 +83,7 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
             data_dir.insert(folder),
         ));
     }
+
     let service = create(name, &program, arguments)?;
     configure(&service, &settings);
     warn("register the event source", eventlog::register(name));
@@ -90,6 +94,7 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
         warn("create a private data folder", create_private(folder));
         permit(name, folder, "(OI)(CI)M");
     }
+
     permit(name, &program, "RX");
     if let Some(file) = &sources.file {
         permit(name, file, "R");
@@ -152,12 +157,14 @@ fn configure(service: &Service, settings: &Settings) {
         command: None,
         actions: Some(vec![restart]),
     };
+
     let description = "Node of a zmesh message mesh for ZeroMQ programs";
     warn("set the description", service.set_description(description));
     warn(
         "restart it after a crash",
         service.update_failure_actions(failures),
     );
+
     let on_errors = service.set_failure_actions_on_non_crash_failures(true);
     warn("restart it after an error", on_errors);
     let time = settings.node.drain_timeout + MARGIN;
@@ -206,6 +213,7 @@ fn permit_keys(service: &str, settings: &Settings) {
         proxy_password,
         uplink_ca,
     } = &settings.key_files;
+
     let of_node = [
         http_token,
         tls_cert,
@@ -215,6 +223,7 @@ fn permit_keys(service: &str, settings: &Settings) {
         proxy_password,
         uplink_ca,
     ];
+
     let endpoints = settings.endpoints.iter();
     let of_endpoints =
         endpoints.flat_map(|it| [&it.key_file, &it.server_key_file, &it.password_file]);
@@ -248,6 +257,7 @@ fn ports(settings: &Settings) -> Result<String> {
         ports.extend(node.service_rules.iter().filter_map(|rule| rule.rep_port));
         ports.extend(node.work_queue_rules.iter().filter_map(|it| it.pull_port));
     }
+
     ensure!(
         !ports.is_empty(),
         "--firewall needs an address and a port for other hosts, such as --bind 0.0.0.0"

@@ -60,6 +60,7 @@ fn main(arguments: Vec<OsString>) {
         stderr::print(&format!("error: {error:#}"));
     }
     stderr::flush();
+
     // This writes the last warnings, before Windows can end the process.
     drop(log);
     service.end(ended.is_err());

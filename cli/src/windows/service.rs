@@ -102,6 +102,7 @@ pub(super) fn register(name: &str) -> Result<&'static Service> {
         }),
     });
     service.report(&service.state());
+
     let thread = thread::Builder::new().name("service".into());
     let progress = move || {
         while service.progress() {
@@ -200,6 +201,7 @@ impl Service {
             }
             false => ServiceControlAccept::empty(),
         };
+
         let status = ServiceStatus {
             service_type: ServiceType::OWN_PROCESS,
             current_state: state.state,

@@ -71,6 +71,7 @@ impl Gossip {
         if is_assigned && is_reached || self.leave.is_some() || self.conflict.lost {
             return false;
         }
+
         let current = ip_of(&context.me().gossip);
         let other = |to| route(to).filter(|ip| Some(*ip) != current && !ip.is_loopback());
         let peers = trials.peers(context, self.join.addresses());
@@ -87,6 +88,7 @@ impl Gossip {
             routes.for_each(|(peer, ip)| trials.ping(context, peer, ip));
             return false;
         };
+
         trials.candidates.clear();
         move_to(context, ip, &peers);
         self.join.ask_again(context);
@@ -165,6 +167,7 @@ impl AddressTrials {
         if self.candidates.len() >= MAX_CANDIDATES {
             self.candidates.clear();
         }
+
         let candidate = self.candidates.entry(ip).or_insert_with(|| Candidate {
             seq: context.rng.random(),
             answered: None,

@@ -29,6 +29,7 @@ impl Broken {
         if !self.is_ignored(nonce, now) || matches!(packet.body, Body::Leave | Body::LeaveAck) {
             return Some(packet);
         }
+
         let entry = context.table.get(from);
         let records = packet.records.iter().chain(entry.map(|it| &it.member));
         let latest = records
@@ -52,6 +53,7 @@ impl Broken {
             }
             _ => return None,
         }
+
         Some(packet)
     }
 
@@ -72,6 +74,7 @@ impl Gossip {
         if self.broken.0.keys().eq(nonces) {
             return;
         }
+
         self.enter(now);
         let mut before = core::mem::take(&mut self.broken.0);
         let mut pinged = Vec::new();
@@ -84,6 +87,7 @@ impl Gossip {
             };
             pinged.extend(is_due.then_some((member.id, member.nonce)));
         }
+
         let kept = nonces.iter().map(|it| (*it, before.remove(it).flatten()));
         self.broken.0 = kept.collect();
         for (target, nonce) in pinged {

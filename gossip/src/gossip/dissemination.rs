@@ -32,6 +32,7 @@ impl Dissemination {
         if context.now < self.deadline(context) {
             return;
         }
+
         self.next_round = context.now + context.config.gossip_interval;
         let table = &context.table;
         let mut others: Vec<NodeId> = if table.live().len() <= RECENT || probed.len() < RECENT {
@@ -40,6 +41,7 @@ impl Dissemination {
             let probed = probed.iter().copied();
             probed.filter(|&id| table.is_live(id)).collect()
         };
+
         let (chosen, _) = others.partial_shuffle(&mut context.rng, context.config.gossip_fanout);
         // A helper passes the updates on to a member that this node does not reach.
         let cut_off = chosen.iter().filter(|&&id| !context.reaches(id));

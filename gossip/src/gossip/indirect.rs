@@ -56,6 +56,7 @@ impl IndirectProbes {
         if self.waiting.len() >= context.config.max_probes {
             return;
         }
+
         let seq = context.next_seq();
         let timeout = context.ping_timeout(target);
         context.send(address, Body::Ping { seq, target, nonce });

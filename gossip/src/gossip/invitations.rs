@@ -50,12 +50,14 @@ impl Invitations {
         if now < self.deadline(context) {
             return;
         }
+
         self.next = now + context.config.reconnect_pace;
         self.planned
             .retain(|id, _| invitation(context, *id).is_some());
         let Some((&id, at)) = self.planned.iter_mut().min_by_key(|it| *it.1) else {
             return;
         };
+
         if *at > now {
             self.next = self.next.max(*at);
         } else if let Some((member, target)) = invitation(context, id) {

@@ -73,6 +73,7 @@ impl Join {
         let config = &context.config;
         let now = context.now;
         config.check_seeds(&seeds)?;
+
         let seeds = Vec::from_iter(seeds.into_iter().map(|it| Seed::given(it, now)));
         let patience = if seeds.is_empty() {
             Duration::ZERO
@@ -152,6 +153,7 @@ impl Join {
         for seed in &mut self.seeds {
             seed.due(context, joined);
         }
+
         let now = context.now;
         match self.phase {
             Phase::Asking { until } if now >= until => self.check_older(context),
@@ -186,6 +188,7 @@ impl Join {
         let Some(found) = self.seed(seed) else {
             return;
         };
+
         if !addresses.is_empty() {
             found.resolved = addresses.to_vec();
         }
@@ -196,6 +199,7 @@ impl Join {
                 ask(context, &address, seed);
             }
         }
+
         if let Phase::Asking { until } = &mut self.phase
             && was_waiting
             && !self.seeds.iter().any(|seed| seed.is_unresolved)
@@ -296,10 +300,12 @@ impl Join {
         let Some(seed) = self.seed(via) else {
             return;
         };
+
         seed.parts.insert(part);
         if seed.parts.len() < usize::from(parts) {
             return;
         }
+
         seed.parts.clear();
         seed.host = Some((header.from, header.address.clone()));
         context.lacks_seed = false;
@@ -417,17 +423,20 @@ impl Seed {
         if self.is_me || context.now < self.next_try {
             return;
         }
+
         let wait = if joined {
             context.config.seed_retry
         } else {
             JOIN_RETRY
         };
         self.next_try = context.now + wait;
+
         let is_member = !context.table.at_address(&self.address).is_empty();
         let is_one = self.is_one && !self.is_doubted || is_member;
         if self.has_host(context) && (is_one || context.now < self.next_lookup) {
             return;
         }
+
         self.parts.clear();
         self.is_doubted = false;
         self.next_lookup = context.now + LOOKUP_INTERVAL;

@@ -24,10 +24,12 @@ impl Gossip {
         let Some(change) = context.merge(&record) else {
             return;
         };
+
         if let Some(probed_at) = change.refuted {
             // The member was alive all the time, so the lost answer counts as a late one.
             context.note_lateness(id, probed_at);
         }
+
         if change.died {
             self.reconnects.plan(context, id);
         }

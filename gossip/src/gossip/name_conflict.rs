@@ -109,6 +109,7 @@ impl NameConflict {
                 until: context.now + CHALLENGE_TIMEOUT,
             });
         self.challenge = Some(challenge);
+
         let header = Header {
             nonce: challenge.nonce,
             ..context.header()

@@ -109,6 +109,7 @@ impl Probes {
                 self.probe(context, target, false);
             }
         }
+
         let due = |at: Duration| at <= now;
         let failed = self.find(|probe| due(probe.until));
         let late = self.find(|probe| !due(probe.until) && probe.direct_until.is_some_and(due));
@@ -118,6 +119,7 @@ impl Probes {
         for seq in late {
             self.direct_is_late(context, seq);
         }
+
         for probe in self.waiting.values_mut() {
             if due(probe.deadline()) {
                 probe.search(context);
@@ -133,11 +135,13 @@ impl Probes {
             sent.inspect(|&sent| note_delay(context, from, sent));
             return sent.is_some();
         };
+
         let sent = probe.sent;
         let once = probe.direct_until.is_some();
         self.waiting.remove(&seq);
         context.health.better();
         note_delay(context, from, sent);
+
         // After a second ping, it is unknown which of the two was answered (Karn's rule).
         if once && let Some(entry) = context.table.get_mut(from) {
             let rtt = context.now.saturating_sub(sent);
@@ -167,6 +171,7 @@ impl Probes {
         if !probe.helpers.answered(helper, outcome) {
             return;
         }
+
         let target = probe.target;
         let sent = probe.sent;
         match outcome {
@@ -236,6 +241,7 @@ impl Probes {
         let Some(entry) = context.table.get(target) else {
             return;
         };
+
         let nonce = entry.member.nonce;
         let under_way = |p: &Probe| p.target == target && (p.urgent || !urgent);
         if !context.announced
@@ -244,6 +250,7 @@ impl Probes {
         {
             return;
         }
+
         let direct = context.health.stretch(context.ping_timeout(target));
         let seq = context.next_seq();
         let window = context.probe_timeout(target);
@@ -294,10 +301,12 @@ impl Probes {
         let Some(mut probe) = self.waiting.remove(&seq) else {
             return;
         };
+
         let is_refused = probe.helpers.confirm_refusal(context);
         // The next probe can use the result.
         probe.search(context);
         context.change_path(probe.target, |path| path.set_helper(None));
+
         let member = (probe.target, probe.nonce);
         context.stats.probes_failed += 1;
         self.await_late_answer(context, (seq, probe.target, probe.sent));
@@ -305,10 +314,12 @@ impl Probes {
             context.stats.probes_spared += 1;
             return;
         }
+
         if !context.table.refuses(probe.target) && probe.helpers.lacks_answer() {
             // The helpers are silent, too, so the fault may be on this node's side (Lifeguard).
             context.health.worse();
         }
+
         let refused_at = is_refused.then(|| probe.refused_at.unwrap_or(context.now));
         let accusers = probe.helpers.accusers().chain([context.id]).collect();
         suspicion::suspect(context, member, accusers, probe.sent, refused_at);

@@ -66,6 +66,7 @@ impl Recall {
         if context.now < self.deadline() {
             return;
         }
+
         let is_over = context.now >= context.started_at + context.config.tombstone_keep;
         self.sought
             .retain(|id, _| !is_over && context.table.get(*id).is_none());
@@ -73,6 +74,7 @@ impl Recall {
             true => context.now + context.config.seed_retry,
             false => context.now + JOIN_RETRY,
         };
+
         for (id, it) in &self.sought {
             // The nonce is the proof, so a stranger must not learn it.
             let seq = context.next_seq();
@@ -143,6 +145,7 @@ impl Gossip {
         let Some(mut stored) = stored.filter(|it| it.node == self.identity()) else {
             return;
         };
+
         stored.processes.truncate(MAX_PROCESSES);
         // A node without seeds may be meant to run alone.
         let has_seeds = self.join.has_seeds();

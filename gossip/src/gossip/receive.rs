@@ -95,6 +95,7 @@ impl Gossip {
         if self.trials.receive(context, header, &packet.body) {
             return self.join.keep_waiting(context);
         }
+
         if let Body::JoinAck { via, .. } = &packet.body
             && self.join.is_seed(via)
         {
@@ -104,12 +105,14 @@ impl Gossip {
             }
             self.strangers.introduce(context, header.nonce);
         }
+
         if self
             .strangers
             .admit(context, &packet, &self.join, &self.recall)
         {
             return self.receive_member(&packet.header, packet.body, packet.records);
         }
+
         // A stranger learns nothing and teaches nothing, except that a member is no longer there.
         match packet.body {
             Body::Ping { seq, target, .. } if context.announced => {
@@ -146,10 +149,12 @@ impl Gossip {
                 self.learn(record);
             }
         }
+
         if matches!(body, Body::Ack { .. } | Body::PingRes { .. }) {
             self.context.change_path(header.from, Path::answered);
         }
         self.heard(header);
+
         // Before it has announced itself, a node only handles answers to its joins.
         if self.context.announced || matches!(body, Body::JoinAck { .. }) {
             self.answer(header, body, &their_claims);
@@ -176,6 +181,7 @@ impl Gossip {
                 suspicion::accuse(context, header);
             }
         }
+
         if header.digest == context.table.digest() {
             let limit = context.retransmit_limit();
             context.rumors.note_matching_digest(limit);

@@ -25,6 +25,7 @@ impl Reconnects {
         if now < self.deadline(context) {
             return;
         }
+
         self.next = now + context.config.reconnect_pace;
         let next = |id: &NodeId| Some((context.table.get(*id)?.reconnect_at, *id));
         let Some((at, target)) = context.table.dead().iter().filter_map(next).min() else {
@@ -38,6 +39,7 @@ impl Reconnects {
         let Some(entry) = context.table.get_mut(target) else {
             return;
         };
+
         entry.reconnect_at = now + wait;
         let nonce = entry.member.nonce;
         let seq = context.next_seq();

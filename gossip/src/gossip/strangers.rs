@@ -39,6 +39,7 @@ impl Strangers {
         if known.is_some_and(|it| it.nonce == header.nonce) {
             return true;
         }
+
         let is_alone = !context.table.has_others();
         let is_meant = match packet.body {
             Body::Ping { target, nonce, .. } if target == context.id => {

@@ -67,11 +67,13 @@ pub(super) fn suspect(
     if entry.member.nonce != nonce || !entry.member.is_live() {
         return;
     }
+
     let mut record = entry.member.clone();
     record.state = State::Suspect;
     record.accusers = accusers.into_iter().take(MAX_ACCUSERS).collect();
     // This change concerns no other mechanism.
     context.merge(&record);
+
     let until = refused_at.map(|at| at + context.config.refused_suspicion);
     let entry = context.table.get_mut(id);
     if let Some(suspicion) = entry.and_then(|entry| entry.suspicion.as_mut()) {
@@ -154,6 +156,7 @@ impl Timeout {
             let heard = entry.heard_at >= since || context.links.heard_since(nonce, since);
             (long && !heard).then_some(id)
         };
+
         let suspects = context.table.suspects().iter();
         Self {
             shortest,

@@ -42,21 +42,25 @@ pub(super) fn answer(context: &mut Context, to: &str, theirs: &[u64]) {
         if theirs.get(bucket) == Some(&context.table.buckets()[bucket]) {
             continue;
         }
+
         let records: Vec<Member> = context.table.bucket(bucket, context.now).collect();
         let more: usize = records.iter().map(Member::size_bound).sum();
         if more > FULL_LOAD {
             context.emit_parts(to, records);
             continue;
         }
+
         if size + more > FULL_LOAD {
             let buckets = core::mem::take(&mut covered);
             context.emit(to, Body::SyncRes { buckets }, core::mem::take(&mut load));
             size = 0;
         }
+
         covered.push(bucket as u8);
         load.extend(records);
         size += more;
     }
+
     if !covered.is_empty() {
         context.emit(to, Body::SyncRes { buckets: covered }, load);
     }

@@ -51,6 +51,7 @@ impl UnconfirmedDeaths {
         let Some(entry) = context.table.get(record.id) else {
             return false;
         };
+
         let recently = context.now.saturating_sub(LINK_FRESH_FOR);
         let heard = !entry.refuses && context.links.heard_since(record.nonce, recently);
         let known = &entry.member;
@@ -63,6 +64,7 @@ impl UnconfirmedDeaths {
         {
             return false;
         }
+
         let before = self.waiting.get(&record.id);
         if before.is_none_or(|(before, _)| before.claim() < record.claim()) {
             let to = known.gossip.clone();

@@ -37,6 +37,7 @@ impl Gossip {
         if header.cluster != context.cluster_hash || header.from == context.id {
             return false;
         }
+
         let own = context.me().versions.1;
         let mut listed = None;
         for record in &packet.records {
@@ -55,6 +56,7 @@ impl Gossip {
                 }
             }
         }
+
         let sender = self.incompatible.0.get(&header.nonce).copied();
         match (&packet.body, sender, listed) {
             (Body::Join { via, name, .. }, Some(theirs), _) => {
@@ -79,6 +81,7 @@ impl Gossip {
             (_, Some(_), _) => context.stats.foreign += 1,
             _ => return false,
         }
+
         true
     }
 }

@@ -40,6 +40,7 @@ pub(super) fn due(context: &mut Context) {
     if context.now < context.view.deadline(&context.config) {
         return;
     }
+
     context.view.changed = None;
     let mut hasher = blake3::Hasher::new_derive_key("zmesh v1 view");
     let mut ids: Vec<NodeId> = Vec::new();
@@ -50,6 +51,7 @@ pub(super) fn due(context: &mut Context) {
         hasher.update(&[member.weight]);
         ids.push(member.id);
     }
+
     let hash = first_eight(&hasher);
     if context.view.published.replace(hash) != Some(hash) {
         context.output(Output::View { hash, ids });

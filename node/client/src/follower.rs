@@ -30,6 +30,7 @@ impl Client {
             let topic = topic.escape_ascii();
             tracing::warn!(%topic, "this is followed as one topic, not as a prefix");
         }
+
         let page = match after {
             Follower::OLDEST | Follower::NOW => reading::read(self, topic, after).await?,
             _ => Page::empty(after),

@@ -78,6 +78,7 @@ impl Client {
                 }
             })
         };
+
         let receive = || worker.receive();
         let ran = (self.run(&worker.0, running, concurrency, receive, begin)).await;
         ran.and(worker.close().await)
@@ -130,6 +131,7 @@ impl Client {
                 }
             })
         };
+
         let receive = || server.receive();
         let ran = (self.run(&server.0, running, concurrency, receive, begin)).await;
         ran.and(server.close().await)

@@ -131,6 +131,7 @@ impl Jobs {
             let text = format!("a worker takes 1 to {MAX_CREDIT} jobs at a time, not {credit}");
             return Err(ErrorKind::BadRequest.because(text));
         }
+
         let jobs = Self {
             registration,
             nodes: Arc::clone(&client.session.nodes),
@@ -242,12 +243,14 @@ impl Jobs {
             held.connection = connection;
             return;
         }
+
         for channel in self.retired.iter_mut().chain([&mut self.current]) {
             channel.outcomes.forget_rejection(&key);
         }
         self.channel(connection).open += 1;
         self.received += 1;
         self.waiting_bytes += id.len() + body.bytes();
+
         let number = self.received;
         let held = Held {
             id: id.clone(),
@@ -256,6 +259,7 @@ impl Jobs {
             has_begun: false,
             deadline,
         };
+
         let job = Job {
             id,
             deadline,
@@ -416,6 +420,7 @@ impl Protocol for Jobs {
             None => self.take_current(),
         };
         self.current.outcomes.inherit(channel.outcomes);
+
         // The mesh gives these to other workers.
         (self.held).retain(|_, it| it.has_begun || it.connection != loss.connection);
         for (job, body) in std::mem::take(&mut self.waiting) {

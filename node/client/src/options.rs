@@ -156,6 +156,7 @@ impl Options {
                 u128::from_le_bytes(zmesh_handshake::random_bytes())
             )
         };
+
         let program = Program::own(self.name.as_deref(), LIBRARY);
         let name = self.name.unwrap_or_else(random);
         if !(1..=MAX_NAME_BYTES).contains(&name.len()) || name.starts_with('\0') {

@@ -57,6 +57,7 @@ impl Client {
                 pause = MAX_PAUSE.min(2 * pause);
             }
         };
+
         let result = tokio::time::timeout(self.timeout, attempts).await;
         result.unwrap_or_else(|_| Err(explain(&link.lock(), question, last, self.timeout)))
     }

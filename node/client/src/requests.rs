@@ -147,6 +147,7 @@ impl Requests {
         if !id.is_empty() {
             return self.answer_id(number_of(id), &message, connection);
         }
+
         // A node that does not know a command cannot know its id either.
         let error = Error::of(&message);
         for (number, attempt) in &mut self.attempts {
@@ -172,6 +173,7 @@ impl Requests {
         let Some(attempt) = attempt.filter(|it| it.connection == Some(connection)) else {
             return;
         };
+
         let message = match message.at(0) {
             b"" => message.skip(1),
             _ => message,
@@ -191,6 +193,7 @@ impl Requests {
                 return;
             }
         }
+
         let answer = match is_error {
             true => Err(Error::of(&message)),
             false => Ok(message),
@@ -318,6 +321,7 @@ impl Protocol for Requests {
                 }
                 window.resume(queue, outbox);
             }
+
             let sent = send(&attempt.question, number, outbox);
             if let Some(window) = window {
                 if sent.is_ok() {
@@ -326,6 +330,7 @@ impl Protocol for Requests {
                 let next = window.release();
                 schedule.unsent.extend(next);
             }
+
             match sent {
                 Ok(()) => attempt.connection = Some(outbox.number()),
                 Err(error) => attempt.answer(Err(error)),

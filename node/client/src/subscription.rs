@@ -171,6 +171,7 @@ impl Subscription {
             }
             Poll::Ready(Ok(()))
         });
+
         let confirmed = timeout(time, confirmed).await;
         confirmed.unwrap_or_else(|_| Err(self.terms.with_current(|it, _| it.timeout(time))))?;
         self.terms.standbys().await;
@@ -277,6 +278,7 @@ impl Subscription {
         let parts = frames.iter().skip(2);
         let is_name = self.name.as_deref() == Some(prefix);
         self.is_name_denied |= is_name;
+
         if prefix == TERM || prefix == CURRENT || self.end.is_some() {
             return Ok(true);
         } else if self.kind == Kind::Raw && !is_name {
@@ -286,6 +288,7 @@ impl Subscription {
             let text = format!("this client may not subscribe to {prefix}: add it to its rule");
             return Err(ErrorKind::Denied.because(text));
         }
+
         self.awaited.remove(prefix);
         let ordinary = parts.filter(|it| !it.starts_with(SYSTEM));
         self.awaited.extend(ordinary.map(<[u8]>::to_vec));

@@ -286,6 +286,7 @@ impl Clients {
         if self.kinds.insert(client, kind.clone()).is_none() {
             patterns.router.handle_client_opened(client);
         }
+
         let mut out = || self.replies.open(client);
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
@@ -315,6 +316,7 @@ impl Clients {
                 services.open_worker(client, out(), Socket::Router, service, credit, now);
             }
         }
+
         let rule = self.rights.rule_of(client).cloned();
         let name = rule.as_ref().map(|it| it.name.as_str());
         patterns.router.handle_share(client, name);
@@ -338,6 +340,7 @@ impl Clients {
         let Some(kind) = self.kinds.remove(&client) else {
             return;
         };
+
         patterns.router.handle_client_closed(client, now);
         self.rights.handle_closed(client);
         patterns.queues.handle_share(client, None);
@@ -346,6 +349,7 @@ impl Clients {
         self.pacing.forget(client);
         self.notified_at_edge.remove(&client);
         self.notices.handle_closed(client);
+
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
             ClientKind::Pusher => patterns.queues.handle_pusher_closed(client),
@@ -467,6 +471,7 @@ impl Clients {
             Some(ClientKind::Pusher) => queues.handle_excess(),
             _ => {}
         }
+
         context.outputs.push_back(Output::Dropped(client, text));
     }
 }

@@ -323,6 +323,7 @@ fn publish(message: &Parts<'_>) -> Result<Command, Wrong> {
     let Some(id) = message.get(1).filter(is_id) else {
         return Err(format!("the format is {format}, with an id of 1 to 255 bytes").into());
     };
+
     let id = Bytes::copy_from_slice(&id);
     let key = message.get(2).filter(|_| at == 3);
     let text = match message.get(at) {
@@ -351,12 +352,14 @@ fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
     let (Some(prefix), Some(group)) = (message.get(1), message.get(2)) else {
         return Err(GROUPS.into());
     };
+
     let affinity = match (message.count(), message.get(4)) {
         (3 | 4, _) => Affinity::None,
         (5, Some(how)) if how == "sticky" => Affinity::Sticky,
         (5, Some(how)) if how == SERIAL => Affinity::Serial,
         _ => return Err(GROUPS.into()),
     };
+
     let name = group_name(&group, &prefix)?;
     let credit = message.get(3).filter(|it| it != DURABLE).map(|credit| {
         number(&credit, MAX_CREDIT).ok_or_else(|| {
@@ -367,6 +370,7 @@ fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
             )
         })
     });
+
     let credit = credit.transpose()?;
     Ok(Command::Join {
         name,

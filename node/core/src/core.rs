@@ -138,6 +138,7 @@ impl Core {
         if self.edges.intercept(&mut self.base, &input) {
             return;
         }
+
         if let Some((peer, event)) = input.link_event() {
             self.take_link_event(peer, event);
         }
@@ -400,6 +401,7 @@ impl Core {
         let now = self.base.context.now;
         self.base.context.mesh.handle_timeout(now);
         self.base.patterns.share_mesh(&mut self.base.context);
+
         let is_tick = self.base.patterns.router.next_deadline() <= now;
         let was_restoring = self.is_restoring();
         if is_tick {
@@ -414,6 +416,7 @@ impl Core {
             self.tunnels(now).handle_tick();
             self.edges.handle_tick(&mut self.base);
         }
+
         self.base
             .patterns
             .handle_timeout(&self.base.context.sessions, now);

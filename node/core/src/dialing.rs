@@ -275,10 +275,12 @@ impl Dialing {
         if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
             return test.handle_opened(attempt, &mut self.outputs, now);
         }
+
         self.outputs.note_opened(attempt);
         self.change(attempt.peer(), now, |dial, outputs| {
             dial.handle_opened(attempt, outputs, now);
         });
+
         match attempt.route() {
             Route::Through(relay) => self.proven = Some(relay),
             // Speed up the running searches for relays to other peers. The newly linked peer can
@@ -385,6 +387,7 @@ impl Dialing {
         let Some(mut dial) = self.dials.remove(&peer) else {
             return;
         };
+
         change(&mut dial, &mut self.outputs);
         let usable = || {
             let usable = self.dials.iter().filter(|(_, it)| it.works_directly(now));
@@ -396,6 +399,7 @@ impl Dialing {
             offset: usize::from(self.me.0[0] ^ peer.0 as u8),
         };
         dial.advance(relays, &mut self.outputs, now);
+
         let next_slot_at = self.outputs.admit(self.proven, now);
         self.due_at = self.due_at.min(dial.deadline()).min(next_slot_at);
         self.dials.insert(peer, dial);

@@ -427,6 +427,7 @@ impl Role {
             (_, Self::Hub(hub)) => hub.observe(context, input),
             (_, Self::Edge(edge)) => return edge.intercept(context, input),
         }
+
         false
     }
 

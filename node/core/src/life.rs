@@ -101,15 +101,18 @@ impl Life {
             // disk. The peers count this node as dead, and would confirm no hand-off.
             topology.isolate(core.mesh().me());
         }
+
         if self.members.is_none() {
             self.role = members.own_role();
             self.fitness.inherit(self.role.returns, now);
         }
+
         match (self.is_deaf(), members.is_deaf()) {
             (false, true) => core.base.patterns.router.announce(DEAF),
             (true, false) => core.base.patterns.router.retract(DEAF),
             _ => {}
         }
+
         self.members = Some(members);
         self.check_at = now;
         core.handle(Input::Topology(topology), now);
@@ -151,6 +154,7 @@ impl Life {
         if now < self.check_at {
             return None;
         }
+
         let news = self.judge(core, now).or_else(|| self.review_rules(core));
         let event = news.or_else(|| match &mut self.phase {
             Phase::Draining(drain) => {

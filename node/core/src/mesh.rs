@@ -156,10 +156,12 @@ impl Mesh {
             self.sites = Arc::new(sites);
             self.is_changed = true;
         }
+
         for peer in &topology.peers {
             let contact = self.contacts.entry(peer.instance);
             contact.or_insert(Contact::new(awake));
         }
+
         self.set_members(topology, awake);
         invariant("each live peer has a contact", || {
             self.live.iter().all(|it| self.contacts.contains_key(it))
@@ -185,6 +187,7 @@ impl Mesh {
             self.suspected_at = Some(now);
             self.note_away(false, now);
         }
+
         let before = self.own_standby();
         self.record = record;
         self.is_changed |= before != self.own_standby();
@@ -219,6 +222,7 @@ impl Mesh {
         if matches!(event, LinkEvent::Accepted | LinkEvent::Received) {
             self.received_at = now;
         }
+
         let awake = self.awake_time(now);
         let contact = self.contacts.entry(peer).or_insert_with(|| {
             let mut contact = Contact::new(awake);
@@ -228,6 +232,7 @@ impl Mesh {
             );
             contact
         });
+
         let before = contact.state();
         let is_news = contact.handle(event, awake);
         let is_changed = contact.state() != before;
@@ -237,6 +242,7 @@ impl Mesh {
         if !contact.is_needed() && event != LinkEvent::Refused {
             self.contacts.remove(&peer);
         }
+
         if is_news {
             self.is_changed = true;
             self.review(now);

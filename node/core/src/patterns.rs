@@ -133,6 +133,7 @@ impl Patterns {
                 }));
             self.queues.handle_timeout(now);
         }
+
         if is_due(self.values.next_deadline()) {
             self.values.handle_timeout(now);
         }
@@ -170,6 +171,7 @@ impl Patterns {
             queues,
             values,
         } = self;
+
         let mut request = || services.take_message(peer).map(Carried::Request);
         let mut task = || queues.take_message(peer).map(Carried::Queue);
         let mut value = || values.take_message(peer).map(Carried::Values);

@@ -111,6 +111,7 @@ impl Sessions {
             Some(before) => before.renew(now),
             None => Peer::new(instance, now),
         });
+
         let slot = slot as Slot;
         self.get_mut(slot).set_state(mesh.state_of(instance));
         self.by_instance.insert(instance, slot);

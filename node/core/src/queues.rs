@@ -170,11 +170,13 @@ impl Queues {
         if self.context.now >= self.next_expiry {
             self.expire();
         }
+
         // Check this node's workers first, so that their reports of progress reach the queues owned
         // here before these look for tasks that have timed out.
         self.workers.check(&mut self.context);
         self.inquiries.check(&mut self.context);
         self.dispatch_local();
+
         let context = &mut self.context;
         let is_short = context.limits.shared_bytes < context.limits.all_bytes;
         let replica_bytes = if is_short { self.replicas.bytes() } else { 0 };
@@ -182,6 +184,7 @@ impl Queues {
         context.stop_ticking();
         self.pushes.announce_last(context);
         self.pushes.resume_publishers(context);
+
         let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
         let has_copies = has_copies || !context.parked.is_empty() || !context.incoming.is_empty();
         let has_copies = has_copies || !context.witnessed.is_empty();
@@ -236,10 +239,12 @@ impl Queues {
                 self.workers.note_lost(context, *node, &message);
             }
         }
+
         let former_ring = context.set_mesh(mesh);
         self.workers.check_pause(context);
         self.owner.mark_cut_off(context);
         self.workers.mark_cut_off(context);
+
         if !gone.is_empty() && mesh.live().is_empty() && mesh.knows_disks() {
             // This node is now alone, so mark all tasks as redelivered. The nodes that have gone
             // still have the tasks on their disks. They could restart on the other side of a
@@ -247,6 +252,7 @@ impl Queues {
             self.owner.mark_all(context);
             self.workers.mark_all();
         }
+
         self.workers.handle_nodes(context);
         if !gone.is_empty() {
             self.replicas.promote_of(&gone);
@@ -256,6 +262,7 @@ impl Queues {
         }
         self.promote_parked(!gone.is_empty());
         self.advance_spares();
+
         let context = &mut self.context;
         self.pushes.handle_topology(context);
         if let Some(former) = former_ring {
@@ -286,6 +293,7 @@ impl Queues {
                 context.send(peer, message);
             }
         }
+
         self.workers.send_registrations(context, peer);
         context.send(peer, Message::TellRegistrations);
         self.pushes.handle_link_up(context, peer);

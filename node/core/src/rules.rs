@@ -217,6 +217,7 @@ impl MeshRules {
                 notes.positions.push(known.positions());
             }
         }
+
         // Send this node's own rules last. If this node has dropped a rule, the peer then already
         // knows which other members still have it, and does not treat the rule as removed.
         if due.others.is_empty() && std::mem::take(&mut due.own) {
@@ -225,6 +226,7 @@ impl MeshRules {
             notes.positions.push(own);
             notes.former = Trailing(self.former.export(now));
         }
+
         if notes.positions.iter().all(Vec::is_empty) {
             notes.positions.clear();
         }
@@ -246,6 +248,7 @@ impl MeshRules {
         for former in notes.former.0 {
             self.former.note(former, now);
         }
+
         for (at, rules) in members.into_iter().enumerate() {
             let positions = notes.positions.get(at).map_or(&[][..], Vec::as_slice);
             let id = rules.id;
@@ -259,6 +262,7 @@ impl MeshRules {
             if !(is_new || instance == from && self.others.get(&id).is_some_and(lacks)) {
                 continue;
             }
+
             let matters = |it: &Known| it.differs_from(&self.own) || it.flags != self.own_flags;
             let differs = known.differs_from(&self.own);
             news.push((id, differs && instance == from));
@@ -267,6 +271,7 @@ impl MeshRules {
             needs_merge |= self.limit_absent();
             self.changes += 1;
         }
+
         let has_changed = needs_merge && self.merge(now);
         // Forward the new rules to all peers, because a peer must know a `keep` rule before it gets
         // last values. So that rules cannot circulate, do so only if they have changed the merged
@@ -321,11 +326,13 @@ impl MeshRules {
                 self.changes += 1;
             }
         }
+
         // Forward the rules of members that have just gone to all peers, because a newly joined
         // node may lack them. To save messages, only the oldest members forward rules that equal
         // their own.
         gone.retain(|id| self.is_among_oldest() || self.others[id].differs_from(&self.own));
         gone.into_iter().for_each(|id| self.relay(id));
+
         let count = self.others.len();
         let counts = |known: &Known| known.until.is_none_or(|until| now < until);
         self.others.retain(|_, known| counts(known));

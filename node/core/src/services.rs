@@ -171,6 +171,7 @@ impl Services {
         let Some(gone) = gone else {
             return self.dispatch_local();
         };
+
         // Reroute the requests that still wait for the link to a node that has gone. Do so before
         // `handle_gone`, which would fail them as lost although they were never sent.
         for node in &gone {
@@ -180,6 +181,7 @@ impl Services {
                 self.take_back(message);
             }
         }
+
         self.asks.handle_gone(&mut self.context, &gone);
         self.asks.close_shortcuts(&mut self.context);
         self.workers.handle_topology(&mut self.context);
@@ -229,6 +231,7 @@ impl Services {
         let context = &mut self.context;
         context.now = now;
         self.workers.send_registrations(context, peer);
+
         let links = &mut context.links;
         // Drop unsent `Found` messages, which tell the peer which of its requests are still here.
         // They omit answered requests. If such a reply was lost with the old session, the peer

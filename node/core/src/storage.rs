@@ -185,10 +185,12 @@ impl Disk {
             self.horizon
                 .note_forgotten(Scope::of_queue(&queue), age, now);
         }
+
         for (partition, age) in patterns.values.take_forgotten(now) {
             self.horizon
                 .note_forgotten(Scope::of_partition(partition), age, now);
         }
+
         if self.horizon.take_news(now) {
             self.announce(context, patterns);
         }
@@ -198,6 +200,7 @@ impl Disk {
         let Some(storage) = &mut self.storage else {
             return;
         };
+
         storage.review_loss(absences.own_loss(&context.mesh), now);
         let was_restoring = storage.is_restoring();
         storage.handle_timeout(context, patterns, &self.horizon, absences);
@@ -354,6 +357,7 @@ impl Disk {
                 is_short: Trailing(Vec::from_iter(self.is_short.then_some(true))),
             }))));
         }
+
         told.due = Due::Nothing;
         let (mesh_ms, forgotten_ms) = self.horizon.times(context.now);
         let status = DiskStatus {
@@ -363,6 +367,7 @@ impl Disk {
             forgotten_ms,
             keeps_groups_ms: millis(queues.keeps_groups(context.now)),
         };
+
         let paused_ms = self.horizon.clock(context.now).paused_ms;
         Some(Carried::Mesh(match paused_ms > 0 {
             true => Message::DiskWithPauses { status, paused_ms },
@@ -402,6 +407,7 @@ impl Disk {
         let now = context.now;
         let ms = status.mesh_ms;
         self.horizon.adopt_clock(MeshTime { ms, paused_ms }, now);
+
         let time = Time::from_millis(status.keeps_groups_ms);
         patterns.queues.keep_groups(time, now);
         context.mesh.handle_disk(from, status.has_disk, now);
@@ -412,6 +418,7 @@ impl Disk {
         if let Some(storage) = &mut self.storage {
             storage.note_status(from, status.is_restoring, patterns.values.wall(now), now);
         }
+
         if is_first {
             self.handle_session(context, patterns, from);
             self.announce(context, patterns);

@@ -103,6 +103,7 @@ impl<'a> Tunnels<'a> {
         let Some(connection) = self.state.connections.get_mut(&id) else {
             return;
         };
+
         connection.set_dialed(is_connected);
         let group = group_of(connection.name()).to_string();
         if is_connected {
@@ -111,6 +112,7 @@ impl<'a> Tunnels<'a> {
         if self.server_of(&group) != Some(self.context.mesh.me()) {
             return;
         }
+
         let mut all = self.state.connections.values();
         if is_connected {
             // This node has reached the server program, so let it take precedence over the other
@@ -252,6 +254,7 @@ impl<'a> Tunnels<'a> {
         if peer == self.context.mesh.me() {
             return true;
         }
+
         let epochs = self.context.sessions.epochs_of(peer);
         let outboxes = &mut self.state.outboxes;
         let has_ended = match epochs {

@@ -310,6 +310,7 @@ impl LastValues {
         if self.context.mesh.is_unreachable() {
             self.copies.yield_unassigned(&self.context);
         }
+
         let context = &mut self.context;
         let copies = &mut self.copies;
         let replicas = &mut self.replicas;
@@ -326,10 +327,12 @@ impl LastValues {
         self.replicas.retain_live(&mut self.context);
         self.offers.handle_members(&self.context);
         self.claims.retain_assigned(&self.context);
+
         let live = self.context.mesh.live();
         self.answers.retain(|node| live.contains(&node));
         self.windows.retain(|node, _| live.contains(node));
         self.incoming.forget_abandoned(&self.context, &self.copies);
+
         let at = self.context.now + OFFER_DELAY;
         self.offers.check_all_at(self.copies.partitions(), at);
         if is_new {
@@ -381,11 +384,13 @@ impl LastValues {
         if context.mesh.is_old(arrival.record.origin) {
             return self.owner.refuse(context, &arrival.record);
         }
+
         let partition = arrival.record.partition();
         self.owner.route(context, copies, replicas, arrival);
         if !copies.owns(partition) && context.mine.contains(partition) {
             self.claims.hurry(context, std::iter::once(partition));
         }
+
         // If records wait for this node to own their partitions, claim those partitions. A claim
         // that is already in progress resumes the records when the peers answer it.
         if self.owner.holds_records() && !self.claims.is_open() {

@@ -72,6 +72,7 @@ impl Guard {
         let keys = settings.keys.iter();
         let boxes = keys.map(|key| SecretBox::new(key.derive(FOR_GOSSIP)));
         let token_keys = settings.keys.iter().map(token_key);
+
         // Of two rules with one name, the first applies.
         let rules = settings.expanded_rules().into_iter().rev();
         Self {
@@ -288,6 +289,7 @@ impl Guard {
                 false => Err(Closed::Plain),
             };
         }
+
         let (head, content) = packet
             .split_at_checked(SEALED_BYTES)
             .ok_or(Closed::OtherKey)?;

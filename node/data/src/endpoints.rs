@@ -76,6 +76,7 @@ pub(crate) async fn follow(
         let staying: Vec<Option<Running>> = wanted.iter().map(&mut stays).collect();
         removed.retain(|(_, ended)| ended.has_changed().is_ok());
         removed.extend(running.drain(..).map(|it| it.remove(&driver)));
+
         let mut listeners = std::mem::take(&mut bound).into_iter();
         for (wanted, staying) in wanted.into_iter().zip(staying) {
             let listener = listeners.next().flatten();
@@ -84,6 +85,7 @@ pub(crate) async fn follow(
             running
                 .push(staying.unwrap_or_else(|| Running::start(&driver, wanted, listener, former)));
         }
+
         *driver.endpoints.borrow_mut() = running.iter().map(|it| Rc::clone(&it.state)).collect();
         if settings.changed().await.is_err() {
             return;

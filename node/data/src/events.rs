@@ -60,6 +60,7 @@ impl Events {
         } else {
             tracing::info!(event = kind.name(), subject, "{text}");
         }
+
         self.metrics.add(&EVENTS, &[kind.name()], 1);
         self.remember(Event {
             event: kind.name().into(),

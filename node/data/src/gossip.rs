@@ -138,6 +138,7 @@ pub fn start(settings: Settings) -> Result<Gossip, StartError> {
         weight: settings.weight.max(1),
         versions: settings.versions,
     };
+
     let identity = Identity {
         id: NodeId::new(&me.cluster, &me.name),
         epoch: me.epoch,
@@ -151,6 +152,7 @@ pub fn start(settings: Settings) -> Result<Gossip, StartError> {
     };
     let mut machine = Machine::new(config, me, settings.seeds, rand::random(), Duration::ZERO)?;
     machine.restore(&settings.stored, Duration::ZERO);
+
     let context = zmq::Context::new();
     let (wake_in, wake_out) = socket::wake_pair(&context)?;
     let (commands, received) = GossipCommands::new(wake_in);
@@ -169,6 +171,7 @@ pub fn start(settings: Settings) -> Result<Gossip, StartError> {
         guards: settings.guards,
         address: OwnAddress::new(settings.bind, settings.is_host_automatic),
     };
+
     let outputs = driver::Outputs {
         events: settings.events,
         publish,

@@ -46,10 +46,12 @@ impl Metrics {
             use prometheus::process_collector::ProcessCollector;
             registry.register(Box::new(ProcessCollector::for_self()))?;
         }
+
         let mut families = HashMap::new();
         for metric in METRICS {
             families.insert(metric.name, Family::new(&registry, metric)?);
         }
+
         let metrics = Self {
             registry,
             families: Arc::new(families),
@@ -70,11 +72,13 @@ impl Metrics {
         for reason in CloseReason::of_links() {
             self.add(&LINKS_REFUSED, &[reason.name()], 0);
         }
+
         for (name, reason) in DropReason::ALL {
             let labels = [name, reason.stage().name()];
             self.add(&DROPPED, &labels, 0);
             self.add(&DROPPED_BYTES, &labels, 0);
         }
+
         for (name, _) in crate::report::EventKind::ALL {
             self.add(&EVENTS, &[name], 0);
         }
@@ -87,16 +91,19 @@ impl Metrics {
         for result in ["applied", "unchanged", "refused"] {
             self.add(&CONFIG_RELOADS, &[result], 0);
         }
+
         for reason in ["cluster", "version", "partitions"] {
             for by in ["this", "seed"] {
                 self.add(&JOINS_REFUSED, &[reason, by], 0);
             }
         }
+
         for cause in ["join", "leave", "death", "balance"] {
             for direction in ["gained", "lost"] {
                 self.add(&PARTITION_MOVES, &[direction, cause], 0);
             }
         }
+
         for socket_type in SOCKET_TYPES {
             self.add(&CONNECTIONS_OPENED, &[socket_type], 0);
         }

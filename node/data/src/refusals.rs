@@ -73,6 +73,7 @@ impl Refusals {
             // Many subscribers are replaced once when a network has failed.
             Refusal::Replaced(name, _) => (4, name.as_str()),
         };
+
         let key = (key.0, key.1.to_owned());
         let mut all = self.lock();
         if matches!(refusal, Refusal::Replaced(..)) && all.len() >= MAX_NAMES {
@@ -81,6 +82,7 @@ impl Refusals {
                 return;
             }
         }
+
         let mut times = all.remove(&key).map(|it| it.times).unwrap_or_default();
         times.push_front(now);
         times.truncate(threshold(&refusal).0);

@@ -197,10 +197,12 @@ impl NodeConfig {
             rule.rep_port = None;
             rule.sets_in_flight = false;
         }
+
         for rule in &mut work_queues {
             rule.pull_port = None;
             rule.jobs.has_attempts = false;
         }
+
         // Beside a rule for a prefix, such a rule restores the defaults.
         let is_prefix = |name: &str| matches!(RuleSubject::of(name), RuleSubject::Prefix(_));
         if !services.iter().any(|rule| is_prefix(&rule.name)) {
@@ -209,6 +211,7 @@ impl NodeConfig {
         if !work_queues.iter().any(|rule| is_prefix(&rule.name)) {
             work_queues.retain(|rule| *rule != WorkQueueRule::named(&rule.name));
         }
+
         let rules = (services, work_queues);
         let common = (&self.cluster, limits, queues, rules);
         // Released nodes lack these fields.
@@ -226,10 +229,12 @@ impl NodeConfig {
         if self.min_copies > 1 {
             text += &format!(", min_copies: {}", self.min_copies);
         }
+
         if !self.mutes.is_empty() {
             let mutes = std::collections::BTreeSet::from_iter(&self.mutes);
             text += &format!(", mutes: {mutes:?}");
         }
+
         let hash = blake3::hash(text.as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);
@@ -253,16 +258,19 @@ impl NodeConfig {
         require("name", is_name(&self.name), NAME_RULE)?;
         require("cluster", is_name(&self.cluster), NAME_RULE)?;
         require("weight", self.weight <= 16, "0 to 16")?;
+
         let zone = self.zone.len() <= 64 && !self.zone.contains(char::is_control);
         require("zone", zone, "at most 64 bytes, without control characters")?;
         let seeds = self.seeds.iter().all(|seed| is_host_and_port(seed));
         require("seed", seeds, "HOST:PORT of another node's gossip address")?;
+
         let seeds = zmesh_gossip::Config::local().check_seeds(&self.seeds);
         require(
             "seed",
             seeds.is_ok(),
             "at most 64 addresses, each as HOST:PORT",
         )?;
+
         let advertise = self.advertise.as_deref().is_none_or(is_advertisable);
         require(
             "advertise",
@@ -276,6 +284,7 @@ impl NodeConfig {
         self.security.check(self)?;
         check_endpoints(self)?;
         tunnels::check_tunnels(self)?;
+
         let last = self.gossip_port.is_some() && self.link_port.is_some();
         require(
             "port",
@@ -299,6 +308,7 @@ impl NodeConfig {
             limits.max_subscriptions > 0,
             "at least 1",
         )?;
+
         let timeout = !limits.handshake_timeout.is_zero();
         require("handshake-timeout", timeout, "longer than 0")?;
         require(
@@ -351,6 +361,7 @@ impl NodeConfig {
         if !self.bind.is_unspecified() {
             return Ok(bracketed(&self.bind.to_string()));
         }
+
         let to_seed = || {
             let seeds = self.seeds.iter().filter_map(|it| it.to_socket_addrs().ok());
             let mut sources = seeds
@@ -358,6 +369,7 @@ impl NodeConfig {
                 .filter_map(|it| route::source(self.bind, Some(it)));
             sources.find(|ip| !ip.is_loopback())
         };
+
         let address = route::source(self.bind, None).or_else(to_seed);
         let address = address.ok_or_else(|| ConfigError {
             setting: "advertise",

@@ -52,6 +52,7 @@ impl Address {
         if let Ok(socket) = self.text.parse() {
             return Ok(vec![socket]);
         }
+
         let mut found = self.found.subscribe();
         let mut patience = FIRST_LOOKUP;
         let is_due = self.found.send_if_modified(|it| {
@@ -63,6 +64,7 @@ impl Address {
         if is_due {
             self.begin_lookup();
         }
+
         if timeout(patience, found.wait_for(|it| !it.is_pending))
             .await
             .is_err()
@@ -70,6 +72,7 @@ impl Address {
             let late = || "the look-up of its name has no answer".into();
             (self.found).send_modify(|it| _ = it.error.get_or_insert_with(late));
         }
+
         let found = found.borrow();
         match (&found.sockets[..], &found.error) {
             ([], Some(error)) => Err(error.clone()),
@@ -198,6 +201,7 @@ impl<T: Send + 'static> Round<T> {
             ),
             None => Step::LookUp(index, addresses[index].clone()),
         };
+
         let indices = (0..count).map(|it| choice.start + (first + it) % count);
         Self {
             start,
@@ -271,6 +275,7 @@ impl<T: Send + 'static> Round<T> {
             Some(_) => rotate(self.start.others_in(&mut sockets), self.offset),
             None => rotate(&mut sockets, self.offset),
         }
+
         let has_choice = self.has_choice || sockets.len() > 1;
         for socket in sockets.into_iter().rev().map(Some) {
             self.steps

@@ -136,6 +136,7 @@ pub fn metadata(socket_type: &str, limits: Option<FrameLimits>) -> Vec<u8> {
     if matches!(socket_type, "DEALER" | "ROUTER") {
         put_property(&mut data, "Identity", b"");
     }
+
     if let Some(limits) = limits {
         let bytes = limits.message_bytes.to_string();
         put_property(&mut data, MAX_MESSAGE, bytes.as_bytes());
@@ -148,6 +149,7 @@ pub fn metadata(socket_type: &str, limits: Option<FrameLimits>) -> Vec<u8> {
             );
         }
     }
+
     data
 }
 

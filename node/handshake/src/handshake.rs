@@ -221,6 +221,7 @@ impl Pending {
             Some(cipher) => command(&server::ready(cipher, metadata)),
         };
         stream.write_all(&ready).await?;
+
         let remote = Remote {
             minor: self.minor,
             answers_pings: self.answers_pings,
@@ -290,6 +291,7 @@ async fn greet_back(
     let (start, rest) = bytes.split_at_mut(SIGNATURE_BYTES);
     let asked_at = Instant::now();
     read_signature(stream, start).await?;
+
     // That took libzmq one round trip, and the rest may take another.
     let patience = GREETING_TIMEOUT + 2 * asked_at.elapsed();
     let mut has_answered = false;
@@ -306,6 +308,7 @@ async fn greet_back(
             }
         }
     }
+
     let (minor, mechanism) = check_greeting(&bytes)?;
     if mechanism == Mechanism::Curve && policy.keys.is_empty() {
         return Err(GreetingError::Mechanism(mechanism.name().into()).into());
@@ -317,6 +320,7 @@ async fn greet_back(
     if !accepted || has_answered && mechanism != Mechanism::Null {
         return Err(HandshakeError::Encryption);
     }
+
     if !has_answered {
         let own = greeting(mechanism);
         stream.write_all(&own[SIGNATURE_BYTES..]).await?;
@@ -380,6 +384,7 @@ async fn plain(
     let Some((b"HELLO" | b"WELCOME", names)) = command_parts(&hello) else {
         return Err(HandshakeError::Malformed);
     };
+
     let (username, _password) = command_parts(names).ok_or(HandshakeError::Malformed)?;
     stream.write_all(&command(b"\x07WELCOME")).await?;
     let initiate = read_command(stream).await?;

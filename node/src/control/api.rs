@@ -328,6 +328,7 @@ async fn ring(State(shared): Asked) -> Json<report::Ring> {
         })
         .collect();
     owners.sort_by(|a, b| a.name.cmp(&b.name));
+
     let view_hash = hash_text(view.membership.view_hash);
     Json(report::Ring {
         partitions: PARTITIONS.into(),
@@ -374,6 +375,7 @@ async fn links(State(shared): Asked) -> Answer {
         });
         (peers, driver.link_rtts(), driver.relayed_links())
     });
+
     let (peers, rtts, relays) = asked.await.ok_or(Stopping)?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();

@@ -41,11 +41,13 @@ pub(super) fn counters(core: &Core) -> Vec<Counter> {
         counter(Cause::Refused, core.refused_values()),
         counter(Cause::FollowerGap, core.services().follower_gaps()),
     ]);
+
     let trimmed = core.values().trimmed();
     all.push(Counter {
         example: text::of(&trimmed.topic),
         ..counter(Cause::Trimmed, trimmed.messages)
     });
+
     let router = core.router();
     for (cause, unreceived) in [
         (Cause::Forbidden, router.forbidden()),
@@ -56,6 +58,7 @@ pub(super) fn counters(core: &Core) -> Vec<Counter> {
             ..counter(cause, it.messages)
         }));
     }
+
     all
 }
 

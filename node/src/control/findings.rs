@@ -141,6 +141,7 @@ impl Sources {
         // The largest come first, because only some are reported.
         self.queues
             .sort_by_key(|it| std::cmp::Reverse(it.ready + it.dead));
+
         let links = self.links(view, peers);
         let queues = self.queues.into_iter();
         let queues = Vec::from_iter(queues.map(|it| describe(it, &shared.name, &names, self.now)));
@@ -154,6 +155,7 @@ impl Sources {
         self.denials
             .retain(|lasting| !refusals.iter().any(|it| it.has_right_of(lasting)));
         refusals.extend(self.denials);
+
         let reload = shared.refused_reload.lock();
         let local = Local {
             refusals,
@@ -272,12 +274,14 @@ pub(super) fn copy_muted(shared: &Shared, found: &[Finding], shows_chosen: bool)
         };
         counts.insert([kind.name, subject], 0.0);
     }
+
     for kind in KINDS {
         for finding in found.iter().filter(|it| it.muted && it.name == kind.name) {
             let subject = if is_named(kind) { &finding.subject } else { "" };
             *counts.entry([kind.name, subject]).or_default() += 1.0;
         }
     }
+
     shared.metrics.clear(&FINDING_MUTED);
     for (labels, count) in counts {
         shared.metrics.set(&FINDING_MUTED, &labels, count);

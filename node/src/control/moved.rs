@@ -47,12 +47,14 @@ pub(super) fn report_view_change(events: &Events, old: &View, new: &View, me: No
             metrics.add(&PARTITION_MOVES, &[direction, cause.name()], *count);
         }
     }
+
     let gained: u64 = moved.gained.values().sum();
     let lost: u64 = moved.lost.values().sum();
     let causes = moved.gained.keys().chain(moved.lost.keys());
     let mut causes: Vec<&str> = causes.map(|cause| cause.name()).collect();
     causes.sort_unstable();
     causes.dedup();
+
     let members = new.membership.view.len();
     let owned = new.ring.table().partitions_of(me.0);
     let node = events.node();
@@ -78,6 +80,7 @@ fn moved(old: &View, new: &View, me: NodeId) -> Moved {
         let owned = after.partitions_of(me.0).into();
         moved.gained.insert(Cause::Join, owned);
     }
+
     for partition in moves(before, after).partitions {
         let (Some(from), Some(to)) = (before.owner(partition), after.owner(partition)) else {
             continue;
@@ -91,6 +94,7 @@ fn moved(old: &View, new: &View, me: NodeId) -> Moved {
         };
         *by_cause.entry(cause(old, new, from, to)).or_default() += 1;
     }
+
     moved
 }
 

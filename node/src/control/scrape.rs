@@ -40,6 +40,7 @@ pub(super) async fn metrics(
     let view = Arc::clone(&shared.view.borrow());
     let metrics = &shared.metrics;
     copy_node(&shared, metrics);
+
     let found = overview.findings.as_deref().unwrap_or_default();
     super::findings::copy_metric(metrics, found, stranger.is_none());
     super::findings::copy_muted(&shared, found, stranger.is_none());
@@ -47,6 +48,7 @@ pub(super) async fn metrics(
     if let Some(seconds) = overview.certificate_valid_seconds {
         metrics.set(&catalogue::CERTIFICATE_VALID, &[], seconds as f64);
     }
+
     let moving = overview.moving.unwrap_or_default();
     metrics.set(&catalogue::MOVE_LEFT, &[], moving.bytes as f64);
     copy_view(metrics, &view, &shared);
@@ -106,6 +108,7 @@ fn copy_node(shared: &Shared, metrics: &Metrics) {
         let key = &key.to_string()[..KEY_CHARS];
         metrics.set(&catalogue::KEY_USED, &[key], at as f64);
     }
+
     let (since, timeout) = shared.drain.clock();
     metrics.set(&catalogue::DRAIN_SECONDS, &[], since.as_secs_f64());
     metrics.set(&catalogue::DRAIN_TIMEOUT, &[], timeout.as_secs_f64());

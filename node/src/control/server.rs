@@ -62,6 +62,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {
     let probes = serve_probes(Arc::clone(&shared), router.clone(), receiver.probes);
     tokio::spawn(probes);
     tokio::spawn(certificate::watch_expiry(shared.guard.subscribe()));
+
     let (sender, mut opened) = mpsc::channel(1);
     let opener = tokio::spawn(open_all(Arc::clone(&shared), receiver.others, sender));
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
@@ -78,12 +79,14 @@ pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {
         let Some(((io, connection), permit)) = next else {
             break;
         };
+
         connection.take_slot(permit);
         let weak = Arc::downgrade(&connection);
         let router = router.clone();
         let task = tokio::spawn(serve_one(Arc::clone(&shared), router, io, connection));
         served.push((weak, task.abort_handle()));
     }
+
     opener.abort();
     drop(opened);
     // The semaphore is never closed. This waits until all connections have ended.
@@ -125,6 +128,7 @@ async fn open_all(
             pass_on.await;
             continue;
         }
+
         handshakes.push_back(tokio::spawn(pass_on).abort_handle());
         if handshakes.len() > most {
             handshakes.pop_front().inspect(AbortHandle::abort);
@@ -150,6 +154,7 @@ async fn open(shared: &Shared, accepted: HttpConnection) -> io::Result<Opened> {
             });
         }
     });
+
     let mut io: Box<dyn Io> = Box::new(Socket(stream, Arc::clone(&account)));
     let connection = Connection::new(peer, accepted.is_tls, socket, accepted.permit, account);
     if accepted.is_tls {
@@ -236,6 +241,7 @@ async fn connection(
         .timer(TokioTimer::new())
         .header_read_timeout(if is_kept { KEEP_ALIVE } else { HEADER_TIMEOUT })
         .max_buf_size(HEADER_BYTES);
+
     let answered = AtomicBool::new(false);
     let answering = Arc::new(Mutex::new(()));
     let io = HalfClosing::new(io, Arc::clone(&answering));
@@ -252,6 +258,7 @@ async fn connection(
             .call(request)
             .map_ok(|it| watched(it, connection, due))
     });
+
     let is_silent = async {
         sleep(HEADER_TIMEOUT).await;
         !answered.load(Ordering::Relaxed)
@@ -290,6 +297,7 @@ fn watched(
     if is_endless || response.status() == StatusCode::SWITCHING_PROTOCOLS {
         return response;
     }
+
     let length = response.body().size_hint().exact().filter(|it| *it > 0);
     let field = length.map(|it| (header::CONTENT_LENGTH, it.into()));
     response.headers_mut().extend(field);

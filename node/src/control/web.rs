@@ -233,6 +233,7 @@ impl Caller {
             credential: self.credential.clone(),
             origin: self.origin.clone(),
         };
+
         let client = WebClient {
             local,
             peer: self.connection.peer,
@@ -241,6 +242,7 @@ impl Caller {
             socket,
             answer,
         };
+
         let arrival = WebArrival::Client(Box::new(client));
         // If the data thread has ended, there is no answer.
         drop(shared.web.sessions.send(arrival).await);
@@ -253,6 +255,7 @@ impl Caller {
                 true
             });
         }
+
         Ok(Session {
             reader,
             writer,

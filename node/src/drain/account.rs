@@ -137,6 +137,7 @@ fn waiting_clients(driver: &Driver) -> (Amount, Vec<report::DrainClient>) {
         let is_arriving = connection.awaits_last_data() || connection.is_behind();
         (amount.messages > 0 || is_arriving).then_some((amount, info))
     });
+
     let mut waiting: Vec<(Amount, &ClientInfo)> = waiting.collect();
     waiting.sort_by_key(|(amount, _)| Reverse(amount.bytes));
     let sum = Amount::sum(waiting.iter().map(|(amount, _)| amount));
@@ -183,6 +184,7 @@ pub(super) fn log_result(report: &report::Drain) {
     let dropped: u64 = report.dropped_messages.values().sum();
     let seconds = report.seconds;
     log_waiting(report, true);
+
     if report.abandoned != report::Abandoned::default() {
         tracing::warn!(
             jobs = report.abandoned.jobs,
@@ -192,6 +194,7 @@ pub(super) fn log_result(report: &report::Drain) {
              must reconnect. If the time has run out, raise drain-timeout"
         );
     }
+
     if report.state == "cut_short" {
         let reasons = by_reason(report);
         tracing::warn!(
@@ -323,6 +326,7 @@ pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances)
     if report.seconds < report.timeout_seconds && is_stranded {
         return alone_text(report);
     }
+
     let amount = |it: Amount| format!("{} ({})", counted(it.messages, "message"), size(it.bytes));
     let names = |of: fn(&report::DrainNode) -> Amount| {
         let nodes = report.nodes.iter().filter(|node| of(node).messages > 0);
@@ -343,37 +347,45 @@ pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances)
         });
         remedies.push("stop clients that do not read before their node");
     }
+
     if report.undone.messages > 0 {
         let nodes = names(|node| node.undone);
         left.push(format!("{} not done by {nodes}", amount(report.undone)));
     }
+
     if report.unacked.messages > 0 {
         let unacked = amount(report.unacked);
         let nodes = names(|node| node.unacked);
         left.push(format!("{unacked} not acknowledged by {nodes}"));
     }
+
     if report.requests > 0 {
         let requests = counted(report.requests, "request");
         left.push(format!("{requests} without an answer"));
     }
+
     if report.tasks > 0 {
         left.push(format!("{} of work queues", counted(report.tasks, "task")));
         if !circumstances.has_successor {
             remedies.push("start another node that can take the tasks");
         }
     }
+
     if report.topics > 0 {
         let topics = counted(report.topics, "topic");
         left.push(format!("{topics} whose last values are not handed off"));
     }
+
     if report.unsynced {
         left.push("changes that its disk has not synced".into());
         remedies.push("check the disk, which can also be erasing a backlog that has moved");
     }
+
     if !report.nodes.is_empty() {
         remedies.push("use `zmesh connections` to see why those nodes are slow");
     }
     remedies.push("give it longer with --drain-timeout");
+
     let dropped = match by_reason(report) {
         reasons if reasons.is_empty() => String::new(),
         reasons => format!("; dropped before: {reasons}"),

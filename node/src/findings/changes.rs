@@ -22,6 +22,7 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
         found.extend(members.and_then(|it| count(mesh, it.into())));
         found
     });
+
     // One finding can follow another with the same cause, as a dead member follows a suspect one.
     let causes = BTreeSet::from_iter(before.iter().map(|it| (&it.check, &it.subject)));
     // An OK lets the operator stop the next node. So a move counts until its node reports the end.
@@ -29,6 +30,7 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
     // For the same reason, a member counts as missing even if the first snapshot still had it.
     let is_gone = |it: &Finding| [MEMBERS_TOO_FEW.name, MEMBER_DEAD.name].contains(&&*it.name);
     found.retain(|it| is_move(it) || is_gone(it) || causes.contains(&(&it.check, &it.subject)));
+
     let is_silent = |name: &str| overviews(second).all(|it| it.node.name != name);
     found.extend(
         before
@@ -78,6 +80,7 @@ pub fn between(first: &Mesh, second: &Mesh) -> Vec<Finding> {
         }
         TASKS_DIED.found("", text)
     });
+
     let mut found = Vec::from_iter(dropped.chain(died).map(|it| reported(second, it)));
     mute::apply(&second.mutes, &mut found);
     found

@@ -25,16 +25,19 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
     found.extend(missing_uplink(mesh));
     found.iter_mut().for_each(|it| it.node = mesh.node.clone());
     mute::apply(&mesh.mutes, &mut found);
+
     // Of equal findings, the first stays. Only the node that dials knows why an uplink fails.
     let mut nodes = Vec::from_iter(overviews(mesh));
     let has_error = |it: &Overview| it.uplink.as_ref().is_some_and(|it| it.last_error.is_some());
     nodes.sort_by_key(|it| (!has_error(it), it.node.name != mesh.node));
+
     for overview in nodes {
         found.extend(match &overview.findings {
             Some(own) => own.clone(),
             None => of_released_node(mesh, overview),
         });
     }
+
     found.splice(..0, unattended(mesh, &found));
     remove_explained_pushes(&mut found);
     sort(&mut found);
@@ -187,6 +190,7 @@ fn no_room(mesh: &Mesh) -> Vec<Finding> {
             (now <= limit && later > limit)
                 .then(|| NO_ROOM_AFTER_LOSS.found(name, text).advise(remedy))
         };
+
         let later = tasks_after_a_loss(&tasks, index);
         let limit = it.tasks_limit_bytes;
         let tasks =

@@ -56,6 +56,7 @@ impl<'a> Mute<'a> {
         if NEVER_MUTED.iter().any(|it| it.name == name) {
             return Err(MuteError::Essential(kind.name));
         }
+
         // Settings, rules, the reasons of drops and absent edges are subjects, too.
         let has_subjects = kind.about != About::Mesh
             || ["settings", "drops"].contains(&kind.check)

@@ -26,6 +26,7 @@ pub(crate) fn of_node(facts: Facts) -> Vec<Finding> {
         settings::findings,
         edges::findings,
     ];
+
     let mut found = Vec::from_iter(parts.iter().flat_map(|it| it(facts)));
     mute::apply(&facts.local.configured.mutes, &mut found);
     sort(&mut found);

@@ -29,6 +29,7 @@ pub fn explain(member: &Member) -> Option<Explanation> {
         // The member has a later version, and reports its own finding.
         newer => (None, newer),
     };
+
     let state = match member.in_view {
         true => "owns data only because no other member can",
         false => "is on standby",

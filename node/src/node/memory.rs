@@ -7,6 +7,7 @@ pub(super) fn log_memory(config: &NodeConfig) {
     let Some(memory) = config.memory_limit else {
         return;
     };
+
     let limits = &config.limits;
     let size = |bytes: usize| show_size(bytes as u64);
     tracing::info!(
@@ -19,6 +20,7 @@ pub(super) fn log_memory(config: &NodeConfig) {
         max_message = size(limits.max_message_bytes),
         "budgets that are not set follow the limit of memory"
     );
+
     let budgets = [
         limits.queue_budget_bytes,
         limits.kept_bytes,

@@ -38,6 +38,7 @@ impl Node {
             }
             addresses.push((flag.to_string(), address));
         }
+
         let wanted = |config: &NodeConfig| {
             let mut config = config.clone();
             config.bind = bind;
@@ -47,6 +48,7 @@ impl Node {
         for it in wanted(config) {
             addresses.extend(check_endpoint(&it, &had, &addresses)?);
         }
+
         if running.is_none() {
             config.advertised_host()?;
             let check = |it| Folder::check(it, &config.cluster, &config.name, config.memory_limit);
@@ -74,6 +76,7 @@ fn check_endpoint(
     let Some(address) = address else {
         return Ok(None);
     };
+
     match taken.iter().find(|(_, other)| collide(address, *other)) {
         Some((other, _)) => {
             let error = format!("{other} has this port, too; give each its own");

@@ -97,6 +97,7 @@ pub(crate) async fn follow(
             Update::Refused(why) => Some(why.clone()),
             Update::Changed(..) | Update::Unchanged => None,
         };
+
         let result = match update {
             Update::Changed(config, changes) => {
                 let wanted = wanted(&config);
@@ -127,10 +128,12 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
     shared.config_hash.store(config.digest(), Ordering::Relaxed);
     *shared.configured() = Configured::of(&config);
     *shared.rules.lock().unwrap_or_else(PoisonError::into_inner) = AppliedRules::of(&config);
+
     let hosts = shared.http_hosts.lock();
     *hosts.unwrap_or_else(PoisonError::into_inner) = config.http_hosts.clone();
     let guard = shared.guard.borrow().changed(config.security.clone());
     shared.guard.send_replace(Arc::new(guard));
+
     // This only fails if the data thread has ended, because the node is stopping.
     let _ = shared
         .data
@@ -145,6 +148,7 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
             driver.gossip.set_seeds(config.seeds);
         })
         .await;
+
     let text = format!("{} has new settings: {changes}", shared.name);
     let fields = [("changes", changes)];
     shared

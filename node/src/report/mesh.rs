@@ -124,6 +124,7 @@ impl Latency {
         if all == 0 {
             return None;
         }
+
         let mut left = (all as f64 * part).ceil().max(1.0) as u64;
         for (index, count) in counts.iter().enumerate() {
             if left <= *count {

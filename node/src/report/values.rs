@@ -31,6 +31,7 @@ impl Values {
             let frames = frames.iter().map(|frame| text::of(frame)).collect();
             topics.entry(name).or_default().push(frames);
         }
+
         let values = topics.into_iter().map(|(topic, messages)| Value {
             topic: text::of(topic),
             messages,

@@ -44,6 +44,7 @@ impl Address {
                 ..rest
             };
         }
+
         (address, rest)
     }
 

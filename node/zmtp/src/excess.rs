@@ -46,6 +46,7 @@ impl Excess {
             position += whole.len();
             count += 1;
         }
+
         put_header(&mut head, false, 0);
         let first = frames(&head, 0..head.len()).next();
         let topic = first.map_or(0..0, |(_, body)| body);
@@ -99,6 +100,7 @@ impl Passing {
             if !self.more {
                 return Ok(None);
             }
+
             check_flags(buffer, *at)?;
             let Some(frame) = frame_at(buffer, *at) else {
                 let need = buffer.len() - *at + 1;
@@ -114,6 +116,7 @@ impl Passing {
             if frame.length > MAX_COMMAND_BYTES {
                 return Err(FrameError::TooLarge);
             }
+
             let end = body + frame.length as usize;
             return Ok(Some(match end <= buffer.len() {
                 true => Item::Command {

@@ -167,6 +167,7 @@ fn short_message(buffer: &[u8], at: usize, limits: FrameLimits) -> Option<Span> 
         },
         _ => return None,
     };
+
     let is_allowed = end - at <= limits.message_bytes && frames <= limits.frames;
     (is_allowed && end <= buffer.len()).then_some(Span {
         start: at as u32,
@@ -187,6 +188,7 @@ fn any_item(buffer: &[u8], at: usize, limits: FrameLimits) -> Result<Item, Frame
                 need: buffer.len() - at + 1,
             });
         };
+
         check_flags(buffer, position)?;
         let body = position + frame.header;
         // A command is not part of a message.
@@ -211,6 +213,7 @@ fn any_item(buffer: &[u8], at: usize, limits: FrameLimits) -> Result<Item, Frame
             };
             return Ok(whole(buffer, at, end, command));
         }
+
         if frames == 0 {
             topic = body..end;
         }
@@ -228,6 +231,7 @@ fn any_item(buffer: &[u8], at: usize, limits: FrameLimits) -> Result<Item, Frame
             };
             return Ok(whole(buffer, at, end, Item::Message(span)));
         }
+
         position = end;
         if position > buffer.len() {
             return Ok(Item::Incomplete { need: end - at + 2 });

@@ -327,6 +327,7 @@ impl Intake {
             self.partial = data;
             return Ok(());
         }
+
         self.filling = None;
         let rest = &data[at..];
         if !rest.is_empty() {
@@ -335,6 +336,7 @@ impl Intake {
             self.partial = BytesMut::with_capacity(rest.len().max(room));
             self.partial.extend_from_slice(rest);
         }
+
         data.truncate(at);
         scanned.chunk = freeze_tight(data);
         Ok(())

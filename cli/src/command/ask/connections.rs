@@ -23,6 +23,7 @@ fn clients(report: &Connections) -> String {
     if report.connections.is_empty() {
         return "no clients are connected".into();
     }
+
     let mut table = Table::new(&[
         ("ID", Right),
         ("PEER", Left),
@@ -51,6 +52,7 @@ fn clients(report: &Connections) -> String {
             note(connection),
         ]);
     }
+
     table.to_string()
 }
 
@@ -93,6 +95,7 @@ fn note(connection: &Connection) -> String {
         let since = age(part.full_for_seconds?);
         Some(format!("full for {since} ({}{rule})", part.policy))
     });
+
     let stuck = connection.stuck_for_seconds;
     let full = full.chain(stuck.map(|it| format!("stuck for {}", age(it))));
     let full = full.chain(
@@ -109,6 +112,7 @@ fn note(connection: &Connection) -> String {
         let names = names.map_or(String::new(), |names| format!(" ({})", quoted(names)));
         format!("denied: {count} × {right}{names}")
     });
+
     let program = connection.program.iter().map(ToString::to_string);
     let name = program.chain(connection.client.clone());
     let standing = connection
@@ -118,6 +122,7 @@ fn note(connection: &Connection) -> String {
             true => format!("{name}: active"),
             false => format!("{name}: passive"),
         });
+
     let endpoint = connection
         .endpoint
         .iter()
@@ -130,6 +135,7 @@ fn note(connection: &Connection) -> String {
         .chain(full)
         .chain(dropped)
         .chain(held);
+
     let notes: Vec<String> = notes.collect();
     notes.join(", ")
 }

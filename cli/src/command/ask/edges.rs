@@ -53,6 +53,7 @@ fn table(report: &Edges) -> String {
     if report.edges.is_empty() {
         return "there are no edges: start one with `zmesh node --uplink HOST:PORT`".into();
     }
+
     let mut table = Table::new(&[
         ("EDGE", Left),
         ("STATE", Left),
@@ -76,12 +77,14 @@ fn table(report: &Edges) -> String {
             edge.node,
             age(edge.last_contact_seconds),
         ];
+
         let counts = [
             edge.backlog.tasks,
             edge.backlog.values,
             edge.backlog.refused,
             edge.backlog.messages,
         ];
+
         let oldest = edge.waiting.first().map(|it| {
             [
                 age(it.seconds),
@@ -91,5 +94,6 @@ fn table(report: &Edges) -> String {
         let oldest = oldest.unwrap_or_default();
         table.row(texts.into_iter().chain(counts.map(thousands)).chain(oldest));
     }
+
     table.to_string()
 }

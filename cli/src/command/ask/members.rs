@@ -44,6 +44,7 @@ fn table(report: &Members) -> String {
             member.zone.clone(),
         ]);
     }
+
     let in_view = report
         .members
         .iter()

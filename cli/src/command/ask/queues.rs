@@ -67,6 +67,7 @@ fn list<T: DeserializeOwned>(
             return Ok(Outcome::Negative);
         }
     };
+
     let report: T = http::read(node, &body)?;
     let Silent { silent } = http::read(node, &body)?;
     let absent = Missing::of(&body);
@@ -91,6 +92,7 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
         is_for_one_letter || !args.raw,
         "--raw is for one dead letter: `zmesh queue save QUEUE ID --raw`"
     );
+
     match action {
         // A queue can have this name, and scripts that ask for it must not get others.
         None if matches!(name, "list" | "ls") && !ask.json && !is_listed(ask, name)? => run(ask),
@@ -199,8 +201,10 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
                 "there is no queue {name}: it has no tasks and no workers. `zmesh queues` lists all"
             )),
         }
+
         return Ok(None);
     }
+
     report.queues.retain(|it| it.name == name);
     Ok(Some((report, absent)))
 }
@@ -213,6 +217,7 @@ fn show(args: &AskArgs, name: &str) -> Result<Outcome> {
     let Some((report, absent)) = find(args, name)? else {
         return Ok(Outcome::Negative);
     };
+
     // A node of 0.2.2 does not show its settings.
     let owner = &report.queues[0].owner;
     let applied = settings::at(args.target.node(), owner, Subject::Queue(name)).ok();
@@ -240,6 +245,7 @@ fn described(queues: &[Queue]) -> String {
             (Some(replica), true) => format!("{replica}, complete"),
             (Some(replica), false) => format!("{replica}, incomplete"),
         };
+
         let mut table = Table::new(&[("", Left), ("", Left)]);
         let number = |count: u64| thousands(count);
         for (what, value) in [
@@ -257,10 +263,12 @@ fn described(queues: &[Queue]) -> String {
         ] {
             table.row([what.into(), value]);
         }
+
         if let Some(state) = state(queue) {
             table.row(["state".into(), state]);
         }
         lines.push(table.to_string().trim_start().to_string());
+
         for worker in &queue.workers {
             lines.push(format!(
                 "worker {} at {}: {} of {} in flight",
@@ -323,6 +331,7 @@ fn rows(queues: &[Queue]) -> String {
         ("AT", Left),
     ];
     columns.extend(has_disks.then_some(("DISKS", Left)));
+
     let has_states = queues.iter().any(|it| state(it).is_some());
     columns.extend(has_states.then_some(("STATE", Left)));
     let mut table = Table::new(&columns);
@@ -353,9 +362,11 @@ fn rows(queues: &[Queue]) -> String {
             thousands(queue.workers.len() as u64),
             nodes.join(", "),
         ];
+
         let cells = cells.into_iter().chain(has_disks.then(|| disks(queue)));
         table.row(cells.chain(has_states.then(|| state(queue).unwrap_or("-".into()))));
     }
+
     table.to_string()
 }
 

@@ -27,6 +27,7 @@ fn table(report: &Ring) -> String {
             owner.weight.to_string(),
         ]);
     }
+
     let partitions = thousands(report.partitions.into());
     format!(
         "{table}\n{partitions} partitions, view {}",

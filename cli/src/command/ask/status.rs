@@ -64,6 +64,7 @@ fn lines(report: &Node) -> String {
         ("closed", by_reason(&report.closed_connections)),
         ("in flight", bytes(report.undone_bytes)),
     ];
+
     let lines = rows
         .iter()
         .map(|(name, value)| format!("{name:<11} {}", printable(value)));

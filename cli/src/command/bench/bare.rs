@@ -135,6 +135,7 @@ impl Socket {
         self.rest = 0..self.rest.len();
         self.last = 0..0;
         self.buffer.resize(self.buffer.len().max(need), 0);
+
         match self.stream.read(&mut self.buffer[self.rest.end..]) {
             Ok(0) => bail!("the node has closed the connection"),
             Ok(length) => {

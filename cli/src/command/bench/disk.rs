@@ -99,6 +99,7 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
             parent.display()
         )
     })?;
+
     let measured = sync_time(&folder).and_then(|sync| Ok((sync, measure(plan, &folder)?)));
     std::fs::remove_dir_all(&folder)?;
     let (sync, (systems, series)) = measured?;
@@ -118,6 +119,7 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
         }
         return Ok(all.to_string());
     }
+
     let mut text = format!(
         "{systems}\nacked pushes of {} bytes a second, {} in flight; a sync of 4 KiB \
          takes {sync:.2?} here",
@@ -134,15 +136,18 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
             );
         }
     }
+
     text += "\n\none acked push at a time";
     for it in &series {
         text += &format!("\n{:<16} {}", it.name, it.single.text());
     }
+
     let has = |name| series.iter().any(|it| it.name == name);
     if has(JETSTREAM) {
         text += "\n\nzmesh acks after two disks have synced. By default, JetStream acks before it \
                  syncs.\nTo go on after the loss of a host, it needs three copies, and zmesh two.";
     }
+
     if has(JETSTREAM) && !has(SYNCED) {
         text += "\nTo compare a JetStream that syncs first, install NATS 2.10 or later.";
     }
@@ -171,6 +176,7 @@ fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
     ];
     let jetstream = started.jetstream(folder, None)?;
     all.extend(jetstream.map(|it| Series::new(JETSTREAM, it)));
+
     let synced = started.synced_jetstream(folder)?;
     all.extend(synced.map(|it| Series::new(SYNCED, it)));
     // Single pushes come first, because a disk goes on erasing a large queue after its deletion.
@@ -181,6 +187,7 @@ fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
             it.single.add_run(times);
         }
     }
+
     for run in 1..=plan.runs {
         for it in &mut all {
             let rate = it.with_queue(plan, format!("bench{run}"), acks_per_second)?;
@@ -189,6 +196,7 @@ fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
             stderr::print(&format!("{} {run}/{} {rate} tasks/s", it.name, plan.runs));
         }
     }
+
     let mesh = Mesh {
         from: all[0].address,
         to: Vec::new(),

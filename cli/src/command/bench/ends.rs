@@ -103,11 +103,13 @@ impl Subscriber {
             Err(zmq::Error::EAGAIN | zmq::Error::EINTR) => return Ok(Received::Nothing),
             Err(error) => return Err(error.into()),
         }
+
         // The frames of a message arrive together, so this does not wait.
         socket.recv(payload, 0)?;
         if !payload.get_more() {
             return Ok(Received::Message);
         }
+
         socket.recv(payload, 0)?;
         let number = payload.first_chunk().copied().unwrap_or_default();
         Ok(Received::Probe(u64::from_le_bytes(number)))

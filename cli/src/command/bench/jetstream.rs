@@ -31,6 +31,7 @@ impl JetStream {
             stream,
             inbox,
         };
+
         let config = json!({
             "name": it.stream,
             "subjects": [it.stream],

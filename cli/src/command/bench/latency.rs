@@ -59,6 +59,7 @@ pub(super) fn run(plan: &Plan, rate: u64, seconds: u64) -> Result<Latency> {
         broken: AtomicBool::new(false),
         zero_nanos: std::sync::OnceLock::new(),
     };
+
     let (late, heard) = thread::scope(|scope| {
         let pace = &pace;
         let senders: Vec<_> = publishers
@@ -75,6 +76,7 @@ pub(super) fn run(plan: &Plan, rate: u64, seconds: u64) -> Result<Latency> {
         let heard: Result<Vec<_>> = receivers.into_iter().map(joined).collect();
         anyhow::Ok((late?, heard?))
     })?;
+
     let all_late = merged(late)?;
     let lost = plan.lost(pace.count, heard.iter().map(|(_, received)| *received));
     let all = merged(heard.into_iter().map(|(histogram, _)| histogram))?;
@@ -154,6 +156,7 @@ impl Pace {
             socket.flush()?;
             late.saturating_record(self.now_nanos().saturating_sub(due));
         }
+
         while self.listening.load(Acquire) > 0 {
             socket.pause(Duration::from_millis(1));
         }
@@ -219,6 +222,7 @@ impl Pace {
                 times.saturating_record(last.saturating_sub(due));
             }
         }
+
         Ok((times, received))
     }
 }

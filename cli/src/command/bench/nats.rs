@@ -192,6 +192,7 @@ impl Subscriber {
         if self.rest.end == self.buffer.len() {
             self.buffer.resize(2 * self.rest.end, 0);
         }
+
         match self.stream.read(&mut self.buffer[self.rest.end..]) {
             Ok(0) => Err(ErrorKind::ConnectionAborted.into()),
             Ok(length) => {
@@ -227,6 +228,7 @@ impl Subscriber {
         let Some(end) = self.next_header()? else {
             return Ok(None);
         };
+
         let line = &self.buffer[self.rest.start..][..end];
         let mut words = line.trim_ascii_end().split(|byte| *byte == b' ');
         words.next();
@@ -237,6 +239,7 @@ impl Subscriber {
         if self.rest.end < start + length + 2 {
             return Ok(None);
         }
+
         self.header = self.rest.start..start;
         self.payload = start..start + length;
         self.rest.start = self.payload.end + 2;

@@ -53,6 +53,7 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
             again += marked;
         }
     }
+
     let spread = Spread::of(rates.into_iter());
     let acked = plan.with_acks.then(|| Spread::of(acked.into_iter()));
     let systems = Systems::of([&plan.path]);
@@ -70,6 +71,7 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
         }
         return Ok(all.to_string());
     }
+
     let acked = acked.map_or(String::new(), |it| {
         let [median, min, max] = [it.median, it.min, it.max].map(|it| thousands(it as u64));
         let ratio = it.median / spread.median;
@@ -94,6 +96,7 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
     if matches!(plan.path, Path::Rust { .. }) {
         return encrypted(plan, [from, to[0]], &queue, is_acked);
     }
+
     let context = zmq::Context::new();
     let patience = i32::try_from(plan.timeout.as_millis()).unwrap_or(i32::MAX);
     let connect = |kind, address: SocketAddr| -> Result<zmq::Socket> {
@@ -105,12 +108,14 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
         socket.connect(&format!("tcp://{address}"))?;
         Ok(socket)
     };
+
     let worker = connect(zmq::DEALER, to[0])?;
     let pusher = connect(if is_acked { zmq::DEALER } else { zmq::PUSH }, from)?;
     worker.send_multipart(["$zmesh.work", &queue, &CREDIT.to_string()], 0)?;
     pusher.set_sndtimeo(patience)?;
     pusher.set_rcvtimeo(patience)?;
     worker.set_rcvtimeo(patience)?;
+
     let count = plan.count;
     let body = vec![b'x'; plan.size];
     let start = Instant::now();
@@ -131,11 +136,13 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
             ),
             Err(error) => return Err(error.into()),
         }
+
         let mut more = id.get_more();
         while more {
             worker.recv(&mut rest, 0)?;
             more = rest.get_more();
         }
+
         match id.contains(&b'.') {
             true => marked += 1,
             false => first += 1,
@@ -143,6 +150,7 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
         worker.send(&b"$zmesh.done"[..], zmq::SNDMORE)?;
         worker.send(&id[..], 0)?;
     }
+
     match pushing.join() {
         Ok(pusher) => pusher.map(|_| (start.elapsed().as_secs_f64(), marked)),
         Err(_) => bail!("the pusher has panicked"),
@@ -174,6 +182,7 @@ fn encrypted(
         }
         sender.flush().await
     };
+
     let start = Instant::now();
     let mut first = 0;
     let mut marked = 0;
@@ -195,6 +204,7 @@ fn encrypted(
         first == plan.count,
         "no task in time: --timeout waits longer"
     );
+
     let seconds = start.elapsed().as_secs_f64();
     program.run(worker.close())?;
     Ok((seconds, marked))
@@ -234,5 +244,6 @@ fn push_acked(pusher: &zmq::Socket, queue: &str, body: &[u8], count: u64) -> Res
             acked += 1;
         }
     }
+
     Ok(())
 }

@@ -123,6 +123,7 @@ fn measure(plan: &Plan, subjects: &[Subject<'_>]) -> Result<Results> {
                     services.push((Some(*place), place.service(ends)?));
                 }
             }
+
             if services.is_empty() {
                 services.push((None, owners::new_service()));
             }
@@ -134,10 +135,12 @@ fn measure(plan: &Plan, subjects: &[Subject<'_>]) -> Result<Results> {
             }
             rates.push(format!("{} {}", subject.name(), shown.join(" ")));
         }
+
         let runs = plan.runs;
         let rates = rates.join(", ");
         stderr::print(&format!("request {number}/{runs} {rates}"));
     }
+
     Ok(results)
 }
 
@@ -184,6 +187,7 @@ fn through_proxy(plan: &Plan) -> Result<Run> {
         let endpoint = socket.get_last_endpoint()?;
         endpoint.map_err(|_| anyhow::anyhow!("libzmq names no address"))
     };
+
     let way = Way::Proxy {
         requester: listen(&front)?,
         worker: listen(&back)?,
@@ -191,6 +195,7 @@ fn through_proxy(plan: &Plan) -> Result<Run> {
     let Way::Proxy { requester, worker } = &way else {
         bail!("it was just made");
     };
+
     let requester = socket(&context, requester)?;
     let worker = socket(&context, worker)?;
     let passing = thread::spawn(move || zmq::proxy(&front, &back));
@@ -280,6 +285,7 @@ fn ask(plan: &Plan, requester: &mut impl Requester) -> Result<Run> {
             times.push(since.elapsed().as_secs_f64() * 1e6);
         }
     }
+
     let seconds = start.elapsed().as_secs_f64();
     times.sort_by(f64::total_cmp);
     let at = |share: f64| {

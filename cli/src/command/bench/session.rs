@@ -150,6 +150,7 @@ impl Session {
                      {waited} s: do `zmesh members --node HOST:PORT` of both ends agree?"
                 );
             }
+
             for path in silent {
                 let publisher = path / plan.topics.len();
                 let topic = path % plan.topics.len();

@@ -125,11 +125,13 @@ impl Started {
             if let Some(settings) = settings {
                 command.arg("-c").arg(settings);
             }
+
             let started = self.start(command.stdout(Stdio::null()).stderr(Stdio::null()));
             if if_installed(started)?.is_none() {
                 return Ok(None);
             }
         }
+
         wait_until(Instant::now() + TIMEOUT, || {
             TcpStream::connect(free[0]).is_ok()
         })?;
@@ -150,6 +152,7 @@ impl Started {
                 "--cluster",
                 "bench",
             ]);
+
             let name = format!("bench{number}");
             command.args(["--name", &name]);
             if let Some(folder) = folder {
@@ -158,12 +161,14 @@ impl Started {
             if let Some(first) = nodes.first() {
                 command.args(["--seed", &first.gossip]);
             }
+
             let stdout = self.start(command.stdout(Stdio::piped()))?.stdout.take();
             let mut line = String::new();
             let mut stdout = BufReader::new(stdout.context("its output is a pipe")?);
             stdout.read_line(&mut line)?;
             nodes.push(Ready::parse(&line).context("a node has ended at once: try `zmesh dev`")?);
         }
+
         let deadline = Instant::now() + TIMEOUT;
         for node in &nodes {
             wait_until(deadline, || sees_all(node, layout.nodes))?;
@@ -190,6 +195,7 @@ impl Started {
             if let Some(first) = servers.first() {
                 command.args(["-routes", &first.cluster.join(",")]);
             }
+
             let server = self.start(command.stdout(Stdio::null()).stderr(Stdio::null()))?;
             let file = folder.join(format!("nats-server_{}.ports", server.id()));
             let read = || serde_json::from_slice(&std::fs::read(&file).ok()?).ok();
@@ -200,6 +206,7 @@ impl Started {
             })?;
             servers.extend(ports);
         }
+
         let address = |server: &Ports| -> Result<SocketAddr> {
             let address = server.nats.first().context("a server without an address")?;
             Ok(address.trim_start_matches("nats://").parse()?)

@@ -59,6 +59,7 @@ pub(super) fn run(plan: &Plan, count: u64) -> Result<Throughput> {
                 scope.spawn(move || flow.publish(number, socket))
             })
             .collect();
+
         let receivers: Vec<_> = subscribers
             .iter_mut()
             .enumerate()
@@ -67,10 +68,12 @@ pub(super) fn run(plan: &Plan, count: u64) -> Result<Throughput> {
                 scope.spawn(move || flow.subscribe(number, socket))
             })
             .collect();
+
         let first: Result<Vec<Instant>> = senders.into_iter().map(joined).collect();
         let received: Result<Vec<(u64, Instant)>> = receivers.into_iter().map(joined).collect();
         anyhow::Ok((first?, received?))
     })?;
+
     let first = first.into_iter().min().unwrap_or_else(Instant::now);
     let last = received
         .iter()
@@ -152,6 +155,7 @@ impl<'a> Flow<'a> {
         let first_topic = before as usize % plan.topics.len();
         let mut topics = plan.topics.iter().cycle().skip(first_topic);
         self.start.wait();
+
         let first = Instant::now();
         let mut until_look = self.send_stride;
         for sent in 1..=share_of(number) {
@@ -167,6 +171,7 @@ impl<'a> Flow<'a> {
                 }
             }
         }
+
         socket.flush()?;
         self.wait_for_all(&socket);
         Ok(first)
@@ -207,6 +212,7 @@ impl<'a> Flow<'a> {
         let mut received = 0;
         let mut until_look = self.receive_stride;
         self.start.wait();
+
         let mut last = Instant::now();
         // The start of the current silence. `last` can be a whole stride older.
         let mut silent_since = None;
@@ -226,6 +232,7 @@ impl<'a> Flow<'a> {
                     return Err(error);
                 }
             }
+
             silent_since = None;
             until_look -= 1;
             if until_look == 0 || received == expected {
@@ -234,6 +241,7 @@ impl<'a> Flow<'a> {
                 self.received[number].store(received, Release);
             }
         }
+
         Ok((received, last))
     }
 }

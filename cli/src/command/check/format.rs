@@ -44,6 +44,7 @@ fn of_messages(checked: &Checked) -> Vec<Measure> {
     let Some(mesh) = &checked.mesh else {
         return Vec::new();
     };
+
     let sum = |value: fn(&Overview) -> u64| overviews(mesh).map(value).sum::<u64>();
     let dead = mesh.members.iter().filter(|it| it.state == "dead").count();
     let silent = mesh.nodes.iter().filter(|it| it.error.is_some()).count();
@@ -150,6 +151,7 @@ pub(super) fn nagios(checked: &Checked) -> String {
     if !muted.is_empty() {
         summary += &format!("; muted: {}", line(muted));
     }
+
     let performance: Vec<String> = measures(checked)
         .iter()
         .map(|it| format!("{}={}{};;;0", it.name, it.value, it.unit))
@@ -196,12 +198,14 @@ pub(super) fn prometheus(checked: &Checked) -> String {
             let _ = writeln!(text, "{name}{{{labels}}} {value}");
         }
     };
+
     let levels = "0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN.";
     gauge(
         "zmesh_check_status",
         &format!("Status of the mesh: {levels}"),
         &[(labels.clone(), checked.level.code().into())],
     );
+
     let found: Vec<(String, u64)> = CHECKS
         .iter()
         .map(|check| {
@@ -209,6 +213,7 @@ pub(super) fn prometheus(checked: &Checked) -> String {
             (format!("{labels},check=\"{check}\""), level.code().into())
         })
         .collect();
+
     let help = format!("Result of each check: {levels}");
     gauge("zmesh_check_result", &help, &found);
     for measure in measures(checked) {

@@ -72,6 +72,7 @@ impl Ready {
         if words.next() != Some("ready") {
             return None;
         }
+
         let fields: Vec<(&str, &str)> = words.filter_map(|word| word.split_once('=')).collect();
         let field = |wanted: &str| {
             fields
@@ -120,6 +121,7 @@ impl Child {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
+
         let mut process = command
             .spawn()
             .with_context(|| format!("cannot start {name}"))?;
@@ -138,6 +140,7 @@ impl Child {
             })?;
             spawn(move || lines.watch(stdout))?;
         }
+
         Ok(Self {
             name,
             ready: None,

@@ -74,12 +74,14 @@ pub(super) fn start(nodes: &[Ready]) -> Result<Demo> {
             let mut quotes = at(number).subscribe_raw([prefix])?;
             runtime.spawn(async move { while client::receive(&mut quotes).await.is_ok() {} });
         }
+
         let orders = at(0);
         let server = at(1);
         let worker = at(2);
         runtime.spawn(async move { server.serve(SERVICE, 1, reply).await });
         runtime.spawn(async move { worker.work(QUEUE, 1, finish).await });
         spawn(move || publish(&clients))?;
+
         let (trading, stop) = channel();
         let trader = spawn(move || trade(&orders, &stop))?;
         Ok(Demo { trading, trader })

@@ -49,6 +49,7 @@ impl Flags {
         if let Some(key) = &args.key {
             flags.add("--key", key);
         }
+
         // The flag would replace the user's rules.
         if args.demo && flags.file.topic_rules.is_empty() && variable("ZMESH_TOPIC").is_none() {
             flags.add("--topic", super::demo::KEEP);
@@ -89,12 +90,14 @@ impl Flags {
             "{} names a key, which this command needs, too: give it with --key FILE",
             path.display()
         );
+
         // The node may be started again in another folder.
         let path = std::path::absolute(path).context("cannot find the current folder")?;
         let path = path
             .to_str()
             .context("the path of --config is not UTF-8 text: move the file")?;
         self.add("--config", path);
+
         // The file may be that of a real mesh, and this one stays on this machine.
         let local = self.file.bind;
         self.file = settings.node;
@@ -121,20 +124,24 @@ impl Flags {
                 flags.extend([flag.into(), ports[at].to_string()]);
             }
         }
+
         // An empty list also replaces the file's seeds.
         if !seeds.is_empty() || !self.file.seeds.is_empty() {
             flags.extend(["--seed".into(), seeds.join(",")]);
         }
+
         if name.starts_with(EDGE) {
             flags.push(format!("--cluster={name}"));
             flags.extend(self.uplink.iter().cloned());
         } else if !self.file.uplink.addresses.is_empty() {
             flags.push("--uplink=".into());
         }
+
         // At several nodes, endpoints would collide, or double every message.
         if self.has_endpoints && name != FIRST_NODE {
             flags.extend(["--endpoint=".into(), "--tunnel=".into()]);
         }
+
         match &self.data_dir {
             Some(all) => flags.push(format!("--data-dir={}", all.join(name).display())),
             // The folder of the file belongs to a node of the real mesh.

@@ -61,6 +61,7 @@ fn shared_publishers(mesh: &Mesh) -> Vec<Finding> {
             connected.push((&node.name, endpoint));
         }
     }
+
     let findings = by_publisher.iter().filter_map(|(publisher, connected)| {
         let names = doubling_nodes(connected);
         let address = publisher.address;

@@ -111,6 +111,7 @@ fn clocks(survey: &Survey) -> Option<Finding> {
     let mut all = Vec::from_iter(known.iter().map(|(_, ahead)| *ahead));
     all.extend(known.len().is_multiple_of(2).then_some(0));
     all.sort_unstable();
+
     let median = all[all.len() / 2];
     let apart = most - least;
     (apart >= APART).then(|| {
@@ -133,6 +134,7 @@ fn refused(survey: &Survey) -> Vec<Finding> {
             if count < 1.0 {
                 continue;
             }
+
             let label = |name: &str| {
                 let start = labels.find(&format!("{name}=\""))? + name.len() + 2;
                 labels[start..].split('"').next()

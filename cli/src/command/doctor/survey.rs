@@ -87,10 +87,12 @@ impl Survey {
         };
         let mut mesh: Mesh = http::read(node, &body)?;
         add_unlisted_endpoints(node, &mut mesh);
+
         let nodes: Vec<(String, Node)> = mesh.nodes.iter().map(|it| of_member(&mesh, it)).collect();
         if std::io::stderr().is_terminal() && nodes.len() > MANY {
             stderr::print(&format!("asking {} members", nodes.len()));
         }
+
         let members = each(&nodes, |(name, advertised)| {
             let seen = seen(name, advertised);
             ((name.clone(), reach(node, advertised, &seen)), seen)
@@ -252,6 +254,7 @@ fn each<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R> {
             });
         }
     });
+
     let mut done = done.into_inner().expect("no thread panics with the lock");
     done.sort_by_key(|(index, _)| *index);
     done.into_iter().map(|(_, answer)| answer).collect()

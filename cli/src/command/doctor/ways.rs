@@ -37,12 +37,14 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
             "the results below are incomplete; see the log of this member",
         ));
     }
+
     let tried = tried(survey);
     for (target, attempts) in &tried {
         if !attempts.failed.is_empty() {
             diagnosis.problems.push(between(target, attempts, &tried));
         }
     }
+
     from_here(survey, &tried, diagnosis);
     for (address, other_nodes) in &survey.other_nodes {
         diagnosis
@@ -121,6 +123,7 @@ fn remedy(target: &Target, attempts: &Tried, errors: &str, no_port: bool) -> Str
             flag(port)
         );
     }
+
     format!(
         "other ports of {peer} can be reached: open this one ({port}, --{}) in the firewall",
         flag(port)
@@ -206,6 +209,7 @@ fn of_other_node(
     if living {
         return Vec::new();
     }
+
     let mut found = vec![Finding::new(
         format!(
             "{} at {address} runs, but according to {}, it is not a member; its own view has {}",
@@ -265,6 +269,7 @@ fn duplicate(survey: &Survey, address: &Address, other: &OtherNode) -> Option<Fi
              their data with `zmesh backup`",
         ));
     }
+
     let mut members = overviews(&survey.mesh).map(|it| &it.node);
     let member = &members
         .find(|it| it.gossip == *gossip && it.name != *name)?

@@ -88,6 +88,7 @@ impl MemberPoller {
                 false => stderr::print(&format!("{} answers again", self.first)),
             }
         }
+
         if self.mesh
             && let Some((members, by_first)) = members
         {
@@ -132,6 +133,7 @@ impl MemberPoller {
                 task.abort();
             }
         }
+
         let living = members.members.iter();
         let living = living.filter(|it| ["alive", "suspect"].contains(&it.state.as_str()));
         for member in living.take(REMEMBERED) {

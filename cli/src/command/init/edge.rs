@@ -61,11 +61,13 @@ pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKe
     write(&out.join(format!("{name}.key")), &pair.public_file(), false)?;
     write(&out.join(SECRET), &pair.secret_file(), true)?;
     write(&out.join(HUB_KEY), &hub.file(), false)?;
+
     let mut settings = settings(args, name);
     let mut installed = vec![SECRET, HUB_KEY];
     if let Some(proxy) = args.route.uplink_proxy.as_deref() {
         settings += &format!("uplink-proxy = {}\n", Value::from(proxy));
     }
+
     let password = &args.route.uplink_proxy_password_file;
     for (setting, source, copy) in [
         ("uplink-proxy-password-file", password, PROXY_PASSWORD),
@@ -81,6 +83,7 @@ pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKe
             installed.push(copy);
         }
     }
+
     write(&out.join(SETTINGS), &settings, false)?;
     write_installer(out, &installed)
 }

@@ -52,6 +52,7 @@ impl<'a> Acked<'a> {
                 (id.clone(), PublishOptions::default().id(id))
             }
         };
+
         let publishing = (self.client).publish_with(&self.args.topic, payload, &options);
         let line = match client::wait(publishing) {
             Ok(receivers) => match self.args.json {

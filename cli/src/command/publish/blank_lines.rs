@@ -44,6 +44,7 @@ impl<'a> BlankLines<'a> {
         if !line.is_empty() {
             return Ok(true);
         }
+
         let storage = self.storage()?;
         let topic = printable(&self.args.topic);
         let warning = match storage.as_str() {

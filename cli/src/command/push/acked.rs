@@ -118,6 +118,7 @@ impl<'a> Pusher<'a> {
                     printable(&self.args.queue),
                 );
             };
+
             let send = |task| push(self.client.with_timeout(left), self.args, task);
             let mut unacked: FuturesUnordered<_> = self.window.drain(..).map(send).collect();
             while let Some((task, pushed)) = client::wait(unacked.next()) {
@@ -148,12 +149,14 @@ impl<'a> Pusher<'a> {
                 }
                 progress_at = Instant::now();
             }
+
             if !self.window.is_empty() {
                 self.window.sort_by_key(|it| it.0);
                 let left = timeout.saturating_sub(progress_at.elapsed());
                 std::thread::sleep(RESEND_PAUSE.min(left / 2));
             }
         }
+
         self.bytes = 0;
         Ok(())
     }

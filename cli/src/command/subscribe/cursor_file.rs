@@ -27,12 +27,14 @@ impl CursorFile {
             path.is_file() || !path.exists(),
             "{name} is not a regular file: {remedy}"
         );
+
         let read = |it: File| it.take(MAX_BYTES as u64 + 1).read_to_end(&mut content);
         if let Err(error) = File::open(path).and_then(read)
             && error.kind() != io::ErrorKind::NotFound
         {
             return Err(error).context(format!("cannot read {name}"));
         }
+
         let text = crate::text::decode("", &content).ok();
         let cursor = text
             .as_deref()

@@ -35,12 +35,14 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
     let [topic] = &args.prefix[..] else {
         bail!("a cursor belongs to one topic: name exactly one, in full");
     };
+
     if topic.ends_with(['.', '*']) {
         stderr::print(
             "warning: a cursor belongs to one topic, not to a prefix. To follow another topic, \
              delete the cursor file",
         );
     }
+
     let (mut file, saved) = CursorFile::open(path)?;
     let mut follower = follow(args, topic, &saved)?;
     file.save(follower.cursor())?;
@@ -50,6 +52,7 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
         shell::exit(2);
     })?;
     stderr::print(&format!("subscribed: following exactly the topic {topic}"));
+
     let mut output = Output::stdout();
     let mut printed_at = Instant::now();
     let mut left = args.count.unwrap_or(u64::MAX);
@@ -63,6 +66,7 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
             return Ok(Outcome::Negative);
         }
     }
+
     Ok(match args.count.is_some() && left > 0 {
         true => Outcome::Negative,
         false => Outcome::Done,

@@ -26,6 +26,7 @@ pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
         args.timeout,
         async |it| it.worker(source, CREDIT.min(count) as usize).await,
     )?;
+
     let mut output = Output::stdout();
     let outcome = worker::run(worker.without_progress_reports(), |worker| {
         for left in (0..count).rev() {
@@ -42,6 +43,7 @@ pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
         }
         Ok(Outcome::Done)
     });
+
     // Other errors can mean that the node has refused the member.
     let has_joined = outcome
         .as_ref()

@@ -26,6 +26,7 @@ pub(super) fn run(args: &SubArgs) -> Result<Outcome> {
             count += 1;
         }
     }
+
     output.flush()?;
     Ok(match count {
         0 => Outcome::Negative,

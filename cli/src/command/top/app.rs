@@ -88,6 +88,7 @@ impl App {
         if key.kind == KeyEventKind::Release {
             return Effect::Nothing;
         }
+
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
             KeyCode::Char('q') | KeyCode::Esc => return Effect::Leave,
@@ -114,6 +115,7 @@ impl App {
             KeyCode::Char('p') => return self.other_node(-1),
             _ => {}
         }
+
         Effect::Nothing
     }
 

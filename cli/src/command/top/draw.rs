@@ -30,12 +30,14 @@ pub(super) fn draw(frame: &mut Frame, app: &App) {
         Constraint::Min(1),
         Constraint::Length(1),
     ]);
+
     let [head, trouble, tabs, body, keys] = rows.areas(frame.area());
     if let Some(history) = &app.history {
         let headline = printable(&sample::headline(history));
         frame.render_widget(bold(headline), head);
         frame.render_widget(self::tabs(app), tabs);
     }
+
     frame.render_widget(Paragraph::new(lines), trouble);
     if let Some(grid) = app.grid() {
         table(frame, app, &grid, body);
@@ -60,6 +62,7 @@ fn trouble(app: &App) -> Vec<Line<'static>> {
     let Some(history) = &app.history else {
         return Vec::new();
     };
+
     let mut lines = Vec::from_iter(history.now.missing.as_deref().map(red));
     lines.extend(history.findings().iter().map(|it| match it.level {
         Level::Minor | Level::Warning => Line::styled(sample::line(it), Color::Yellow),
@@ -69,6 +72,7 @@ fn trouble(app: &App) -> Vec<Line<'static>> {
         let more = lines.split_off(FINDING_LINES - 1).len();
         lines.push(format!("and {more} more findings: `zmesh doctor` lists them").into());
     }
+
     if lines.is_empty() {
         lines.push(Line::styled("no findings", dim()));
     }
@@ -102,6 +106,7 @@ fn table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
         };
         aligned(format!("{name}{mark}"), *align)
     });
+
     let header = Row::new(titles).style(Style::new().add_modifier(Modifier::BOLD));
     let rows = grid.rows.iter().map(|row| {
         let cells = row
@@ -110,17 +115,20 @@ fn table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
             .map(|(cell, (_, align))| aligned(shown(&cell.text), *align));
         Row::new(cells).style(style(grid.section, &row[1].text))
     });
+
     let widths = (0..columns.len()).map(|column| {
         let cells = grid.rows.iter().map(|row| shown(&row[column].text));
         let longest = cells.map(|text| text.chars().count()).max().unwrap_or(0);
         let title = columns[column].0.len() + usize::from(column == sorted);
         Constraint::Length(longest.max(title).min(WIDEST) as u16)
     });
+
     let table = Table::new(rows, widths.collect::<Vec<_>>())
         .header(header)
         .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED));
     let mut state = TableState::new().with_selected(app.row(grid.rows.len()));
     frame.render_stateful_widget(table, area, &mut state);
+
     if grid.rows.is_empty() && area.height > 1 {
         let below = Rect {
             y: area.y + 1,

@@ -243,6 +243,7 @@ fn nodes(history: &History) -> Vec<Vec<Cell>> {
             row.resize(Section::Nodes.columns().len(), Cell::text(""));
             return row;
         };
+
         let state = match member.state.as_str() {
             "alive" => &overview.node.state,
             other => other,

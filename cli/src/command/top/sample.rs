@@ -188,12 +188,14 @@ pub(super) fn headline(history: &History) -> String {
     let mut views: Vec<&str> = sample.overviews().map(|it| &*it.node.view_hash).collect();
     views.sort_unstable();
     views.dedup();
+
     let mut states = vec![format!("{} alive", in_state("alive"))];
     for state in ["suspect", "dead"] {
         if in_state(state) > 0 {
             states.push(format!("{} {state}", in_state(state)));
         }
     }
+
     let views = match views.len() {
         1 => "one view".into(),
         number => format!("{number} VIEWS"),

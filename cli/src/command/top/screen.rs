@@ -53,10 +53,12 @@ fn show(
                 }
             }
         }
+
         terminal.draw(|frame| draw::draw(frame, app))?;
         if !event::poll(WAIT)? {
             continue;
         }
+
         if let Event::Key(key) = event::read()? {
             match app.key(key) {
                 Effect::Leave => return Ok(()),

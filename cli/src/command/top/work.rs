@@ -30,6 +30,7 @@ pub(super) fn queues(history: &History) -> Vec<Vec<Cell>> {
         let same = all.find(|it| it.name == queue.name && it.owner == queue.owner);
         same.map(|it| it.done_total)
     };
+
     let queues = history.now.mesh.queues.iter();
     let rows = queues.map(|queue| {
         vec![

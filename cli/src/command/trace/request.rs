@@ -19,6 +19,7 @@ pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
             return Ok(Outcome::Negative);
         }
     };
+
     let report: RequestTrace = http::read(node, &body)?;
     if report.steps.is_empty() {
         stderr::print(&format!(
@@ -26,12 +27,14 @@ pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
             printable(id)
         ));
     }
+
     let is_known = !report.steps.is_empty() || !report.errors.is_empty();
     if args.ask.json {
         output::print(&body)?;
     } else if is_known {
         output::print(&text(&report))?;
     }
+
     Ok(match report.steps.is_empty() {
         true => Outcome::Negative,
         false => Outcome::Done,
@@ -49,6 +52,7 @@ fn text(report: &RequestTrace) -> String {
         };
         table.row([after, step.node.clone(), step.what.clone(), detail(step)]);
     }
+
     let mut lines = vec![
         format!("request {}", printable(&report.id)),
         table.to_string(),

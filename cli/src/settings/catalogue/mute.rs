@@ -40,6 +40,7 @@ fn read(given: &Given) -> Result<Vec<String>, Refusal> {
             _ => error.to_string(),
         })?;
     }
+
     Ok(entries)
 }
 

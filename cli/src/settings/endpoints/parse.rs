@@ -74,6 +74,7 @@ fn of_table(at: usize, raw: &DeTable<'_>) -> Result<EndpointSetting, RefusalAt> 
         let digits = digits.as_ref().filter(|_| *key == "mode");
         table.read(key, |it| set(&mut setting, key, digits.unwrap_or(it)))?;
     }
+
     match setting.problem() {
         Some(problem) => Err((at, problem)),
         None => Ok(setting),
@@ -106,6 +107,7 @@ fn of_text(text: &str) -> Result<Vec<EndpointSetting>, Refusal> {
             seen.clear();
             continue;
         }
+
         let setting = endpoints.last_mut().ok_or(FORM)?;
         if key == "prefix" || key == "prefixes" {
             let prefix = prefixes(&Given::List(vec![value.into()])).map_err(named)?;
@@ -117,6 +119,7 @@ fn of_text(text: &str) -> Result<Vec<EndpointSetting>, Refusal> {
             seen.push(key);
         }
     }
+
     Ok(endpoints)
 }
 

@@ -231,6 +231,7 @@ fn work_queue() -> Table {
              node chooses a free port and logs it. Needs `name`.",
         ),
     ];
+
     let subjects = WorkQueueRule::SUBJECTS.len();
     keys.splice(subjects..subjects, retries(&rule));
     Table {

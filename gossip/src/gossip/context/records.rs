@@ -45,6 +45,7 @@ impl Context {
             }
             Merge::Changed(before) => before,
         };
+
         let member = self.table.get(record.id)?.member.clone();
         self.report(&member, before);
         self.spread(&member, before);
@@ -111,6 +112,7 @@ impl Context {
         } else if restarted && member.is_live() {
             self.event(Event::Restarted { name, address });
         }
+
         let name = member.name.clone();
         let old = before.filter(|_| !restarted).map(|before| before.state);
         match (old, member.state) {

@@ -119,6 +119,7 @@ impl Context {
         if !self.announced || self.rumors.is_empty() {
             return Vec::new();
         }
+
         let mut records = Vec::new();
         let mut forgotten = Vec::new();
         let own = self.rumors.is_waiting(self.id).then_some(self.id);
@@ -134,6 +135,7 @@ impl Context {
             room = left;
             records.push(entry.aged(self.now));
         }
+
         forgotten.into_iter().for_each(|id| self.rumors.remove(id));
         let limit = self.retransmit_limit();
         for record in &records {

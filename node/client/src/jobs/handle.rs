@@ -82,10 +82,12 @@ impl Link<Jobs> {
         if jobs.is_abandoned {
             return;
         }
+
         let held = (!jobs.is_expired(&job)).then(|| jobs.held.remove(unmarked(&job.id)));
         let was_full = jobs.is_overbooked();
         jobs.running -= 1;
         jobs.uncount(&job);
+
         let frees_topic = jobs.topics.end(&job) && !jobs.waiting.is_empty();
         match held.flatten() {
             Some(held) => {
@@ -94,6 +96,7 @@ impl Link<Jobs> {
             }
             None => jobs.report(job.connection, outcome(&job.id)),
         }
+
         state.fill();
         if was_full || frees_topic {
             state.wake();

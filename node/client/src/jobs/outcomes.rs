@@ -75,6 +75,7 @@ impl Outcomes {
                 self.unsent.extend(shortened(&outcome, &error));
                 return Err(error);
             }
+
             if !is_repeatable(&outcome) {
                 self.last_unique = outbox.sent();
             }

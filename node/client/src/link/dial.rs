@@ -134,11 +134,13 @@ impl Dialer {
                 }
                 Err(errors) => errors,
             };
+
             let is_refusal = |it: &&Error| it.kind() != Timeout;
             // The node that has accepted the client before may only be restarting.
             let is_final = last.is_none() || errors.iter().all(|it| is_refusal(&it));
             let refusal = errors.iter().find(is_refusal).filter(|_| is_final);
             refusals = refusal.map_or(0, |_| REFUSALS.min(refusals + 1));
+
             match refusal {
                 _ if is_connected() => sleep(IDLE_PAUSE).await,
                 Some(it) if refusals == REFUSALS || it.kind() == Denied => report(it.clone()),
@@ -148,6 +150,7 @@ impl Dialer {
                     report(Timeout.because(text));
                 }
             }
+
             // The line may be slow.
             patience = (2 * patience).min(4 * HANDSHAKE_TIMEOUT);
             pause().await;
@@ -189,6 +192,7 @@ impl Dialer {
                 Err(error) => drop(errors.insert(index, error)),
             }
         }
+
         if is_taken {
             sleep(HANDSHAKE_TIMEOUT).await;
         }

@@ -96,6 +96,7 @@ impl<P: Protocol> Driver<P> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let waker = poll_fn(|it| Poll::Ready(it.waker().clone())).await;
         self.shared.lock().driver = waker;
+
         loop {
             let is_closed = *phase.borrow_and_update() == Phase::Closed;
             let turns = poll_fn(|context| {
@@ -186,6 +187,7 @@ impl<P: Protocol> Driver<P> {
                     continue;
                 }
             };
+
             let mut state = self.shared.lock();
             if let Some(outbox) = state.outboxes().find(|it| it.number() == connection) {
                 outbox.handle_arrival(&arrived);
@@ -194,6 +196,7 @@ impl<P: Protocol> Driver<P> {
                     self.reporter.note_drain(outbox.node());
                 }
             }
+
             if !arrived.batch.is_empty() {
                 state.protocol.handle_batch(arrived.batch);
             }
@@ -246,12 +249,14 @@ impl<P: Protocol> Driver<P> {
         let Some(outbox) = current.or_else(|| position.map(|it| state.retired.remove(it))) else {
             return;
         };
+
         let loss = Loss {
             connection,
             error: lost(&outbox),
             is_closed: end == End::Closed,
         };
         state.protocol.handle_loss(&loss);
+
         let is_unread = P::LINGERS && !loss.is_closed && outbox.confirmed() < outbox.sent();
         let is_in_doubt = is_unread && is_current && end == End::Orderly;
         if is_unread && !is_in_doubt {
@@ -260,6 +265,7 @@ impl<P: Protocol> Driver<P> {
         if !is_current {
             return;
         }
+
         let event = Event::Lost(outbox.node().into());
         // A message may need longer on a slow line, and must not be cut off for ever.
         self.patience = match outbox.is_silent() && outbox.sent() > 0 && outbox.confirmed() == 0 {
@@ -345,11 +351,13 @@ impl<P: Protocol> Driver<P> {
         inbox.set_number(self.connections);
         self.inboxes.push(inbox);
         self.monitor = opened.monitor;
+
         let mut state = self.shared.lock();
         if let Some(monitor) = &mut self.monitor {
             monitor.outbox.attach(0, state.driver.clone());
         }
         outbox.attach(self.connections, state.driver.clone());
+
         // A node that has seen a PING sends PONGs while it throttles the client.
         outbox.ping();
         state.protocol.handle_connect(&mut outbox);
@@ -374,16 +382,19 @@ impl<P: Protocol> Drop for Driver<P> {
         state.is_in_doubt |= is_unread;
         state.outbox = None;
         state.retired = Vec::new();
+
         let is_cut_off = P::LINGERS && (state.is_in_doubt || state.protocol.has_unsent());
         if is_cut_off {
             state.losses.add(unconfirmed());
             state.is_in_doubt = !P::REPORTS_LOSS;
         }
+
         if (is_cut_off || P::REPORTS_LOSS)
             && let Some(loss) = state.losses.after(state.losses.reported())
         {
             self.dialer.nodes.loss.get_or_init(|| loss);
         }
+
         drop(state);
         fail(&self.shared, &Error::closed());
         self.shared.notify();
@@ -397,10 +408,12 @@ fn tick<P: Protocol>(state: &mut State<P>, is_ping_due: bool) -> Vec<(u64, End)>
     if !state.protocol.has_room() {
         return ended;
     }
+
     if let Some(outbox) = &mut state.outbox {
         state.protocol.handle_tick(outbox);
         outbox.tick(is_ping_due);
     }
+
     for outbox in &mut state.retired {
         if state.protocol.tick_retired(outbox) && outbox.confirm(outbox.sent()) {
             ended.push((outbox.number(), End::Closed));
@@ -409,6 +422,7 @@ fn tick<P: Protocol>(state: &mut State<P>, is_ping_due: bool) -> Vec<(u64, End)>
         }
         outbox.tick(is_ping_due);
     }
+
     ended
 }
 

@@ -124,6 +124,7 @@ impl Inbox {
         if !self.rest.is_empty() {
             return Poll::Ready(Ok(Some(self.until_notice(Vec::new()))));
         }
+
         let mut commands = Vec::new();
         let mut has_read = false;
         let mut receive = |buffer: &mut BytesMut| {
@@ -133,6 +134,7 @@ impl Inbox {
             has_read = true;
             count
         };
+
         let read = self
             .intake
             .read(&mut self.arena, |buffer| match &mut self.opener {
@@ -156,6 +158,7 @@ impl Inbox {
                 self.rest.spans = scanned.spans.into_iter();
             }
         }
+
         Poll::Ready(Ok(Some(self.until_notice(commands))))
     }
 
@@ -170,6 +173,7 @@ impl Inbox {
                 spans.find_map(|(at, it)| Some((at, self.listener.read(&rest.chunk[it.range()])?)))
             }
         };
+
         let mut batch = Batch::default();
         let mut notice = None;
         batch.connection = rest.connection;
@@ -185,6 +189,7 @@ impl Inbox {
                 }
             }
         }
+
         Arrived {
             batch,
             commands,

@@ -58,6 +58,7 @@ impl Nodes {
                 addresses.push(address);
             }
         }
+
         let outside = |_| ErrorKind::BadOption.because("build the client within a tokio runtime");
         Ok(Self {
             addresses,

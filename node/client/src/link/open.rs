@@ -136,6 +136,7 @@ impl Attempt<'_> {
             )),
             _ => self.failed(error),
         })?;
+
         let peer = Peer {
             target: self.target,
             address: address.clone(),
@@ -144,6 +145,7 @@ impl Attempt<'_> {
             features: Features::of(&metadata),
             metadata: metadata.to_vec(),
         };
+
         let (sealing, opening) = cipher.map(|it| it.split()).unzip();
         let waker = poll_fn(|it| Poll::Ready(it.waker().clone())).await;
         Ok(Connection {

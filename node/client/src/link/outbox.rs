@@ -265,12 +265,14 @@ impl Outbox {
             if !was_blocked {
                 self.begin_batch();
             }
+
             let context = &mut Context::from_waker(&self.driver);
             match Pin::new(&mut self.writer).poll_write(context, &self.writing) {
                 Poll::Pending => return,
                 Poll::Ready(Ok(0) | Err(_)) => self.is_broken = true,
                 Poll::Ready(Ok(count)) => self.writing.advance(count),
             }
+
             self.pace.note_write(Instant::now());
             if self.is_oversized {
                 // On a slow line, no PING can pass a large message.
@@ -290,6 +292,7 @@ impl Outbox {
         let Some(cipher) = &mut self.cipher else {
             return std::mem::swap(&mut self.queued, &mut self.writing);
         };
+
         for (start, body) in frames(&self.queued, 0..self.queued.len()) {
             let flags = self.queued[start];
             let body = &self.queued[body];
@@ -297,6 +300,7 @@ impl Outbox {
                 it.extend_from_slice(body)
             });
         }
+
         match self.is_oversized {
             true => self.queued = BytesMut::new(),
             false => self.queued.clear(),

@@ -189,6 +189,7 @@ impl Protocol for Feed {
         if !self.ticks.is_multiple_of(TICKS_PER_SECOND) || !outbox.has_room() {
             return;
         }
+
         if self.is_member {
             // A node can be too busy for a member.
             self.handle_connect(outbox);

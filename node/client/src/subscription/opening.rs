@@ -113,6 +113,7 @@ impl Client {
                 return ready.map(|()| all);
             }
         }
+
         let links = with_feeds(vec![self.dialer("SUB")], topics)?;
         let mut one = self.subscription(kind, links, prefixes);
         one.ready(self.timeout).await?;

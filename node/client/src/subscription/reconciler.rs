@@ -82,6 +82,7 @@ impl Reconciler {
             self.changes.push_back(Change::Deleted { topic });
             return false;
         }
+
         let hasher = self.topics.hasher();
         let hash = value.iter().fold(0, |all, it| hasher.hash_one((all, it)));
         let has_room = self.topics.len() < 2 * self.reconciled_topics + SPARE_TOPICS;
@@ -92,6 +93,7 @@ impl Reconciler {
         } else if has_room || self.phase != Phase::Unsure {
             self.topics.insert(topic.clone(), (hash, self.snapshot));
         }
+
         if !is_repeated {
             // Programs keep values, which must not hold on to a read buffer.
             let value = Frames::new(value);
@@ -131,6 +133,7 @@ impl Reconciler {
             }
             _ => {}
         }
+
         false
     }
 

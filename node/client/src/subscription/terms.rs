@@ -139,12 +139,14 @@ impl Terms {
         for cursor in &mut self.cursors {
             cursor.advance(context, &mut self.highest);
         }
+
         let heads = self.cursors.iter().enumerate();
         let heads = heads.filter(|(_, it)| it.head.is_some());
         let first = heads.filter_map(|(index, it)| Some((it.term.as_ref()?.number, index)));
         let Some((number, index)) = first.min() else {
             return self.poll_end(is_ready).map(Err);
         };
+
         for cursor in &mut self.cursors {
             ready!(cursor.poll_passed(number));
         }
@@ -152,6 +154,7 @@ impl Terms {
         self.current = index;
         self.connection = cursor.rest.connection();
         self.batch = std::mem::take(&mut cursor.rest);
+
         let head = cursor.head.take().expect("it was chosen for its head");
         for cursor in &self.cursors {
             cursor.link.lock().protocol.note_read();
@@ -174,6 +177,7 @@ impl Terms {
                 None => has_hope |= is_ready || !state.has_failed(),
             }
         }
+
         if is_drained {
             self.cursors.clear();
             return Poll::Ready(Error::closed());

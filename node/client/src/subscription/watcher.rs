@@ -74,6 +74,7 @@ impl Subscription {
             _ => !self.takes_notice(&frames)? && self.reconciler.handle_message(Message(frames)),
         };
         self.is_ready |= self.reconciler.is_caught_up();
+
         if asks {
             let request = [false, true].map(|it| subscription(CURRENT, it));
             self.terms.with_current(|link, _| match &mut link.outbox {
@@ -82,6 +83,7 @@ impl Subscription {
                 None => Ok(()),
             })?;
         }
+
         Ok(())
     }
 }

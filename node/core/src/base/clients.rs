@@ -92,6 +92,7 @@ impl Base {
                 .services
                 .handle_moving(client, self.context.now);
         }
+
         let closed = || {
             let is_over =
                 self.clients.notices().is_closing(client) && self.is_idle(client) && !is_busy();

@@ -43,6 +43,7 @@ impl Base {
                 self.context.outputs.push_back(Output::Link(peer));
             }
         }
+
         self.disk.note_rules(&self.rules, self.context.now);
         let context = &mut self.context;
         context.protection.handle_rules(
@@ -51,6 +52,7 @@ impl Base {
             self.rules.changes(),
             || self.rules.protected(),
         );
+
         if has_changed {
             let topics = self.rules.applied();
             let kept_size = self.rules.kept_size();

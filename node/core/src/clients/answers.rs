@@ -81,6 +81,7 @@ pub(crate) fn notify_unpublished(
              others have it: send it again later with the same id",
         ),
     };
+
     let (address, id) = Address::split(id);
     let frames = [b"$zmesh.error", code.as_bytes(), text.as_bytes(), id];
     replies.send(client, &address, &frames);

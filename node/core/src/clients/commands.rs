@@ -34,6 +34,7 @@ impl Clients {
                 self.handle_dealer_message(context, patterns, client, messages, span);
                 continue;
             };
+
             let replies = &mut self.replies;
             let queues = &mut patterns.queues;
             match command.accept(context, replies, &self.rights, client, identity) {
@@ -47,6 +48,7 @@ impl Clients {
                 None => {}
             }
         }
+
         patterns.queues.handle_acked_pushes(client, pushes, now);
     }
 
@@ -79,6 +81,7 @@ impl Clients {
         if !self.permits(context, patterns, client, &address, &command) {
             return;
         }
+
         let rights = &self.rights;
         match command {
             Command::Publish {

@@ -74,6 +74,7 @@ impl Member {
         } else if self.asked.len().max(self.joined.len()) + names.len() > MAX_PREFIXES {
             return Err(SubscribeError::TooMany);
         }
+
         self.asked.insert(prefix.into(), names.clone());
         names.retain(|name| {
             let count = self.joined.entry(name.clone()).or_default();

@@ -53,6 +53,7 @@ impl Enveloped {
             frame = frame.1.is_empty().then(next)??;
             skipped += 1;
         }
+
         command::is_queue_command(frame.1).then(|| {
             let mut message = Parts::of(chunk, &content);
             (0..skipped).for_each(|_| message.skip());
@@ -83,6 +84,7 @@ impl Enveloped {
                 return None;
             }
         };
+
         // The right to push to all queues must not include the removal of a group's messages.
         if command.queue().starts_with(GROUP) && rights.rule_of(client).is_some() {
             let text = "a client with a [[client]] rule or a token cannot cancel the messages of a \
@@ -95,6 +97,7 @@ impl Enveloped {
             refuse_push(replies, client, &id, "denied", &text);
             return None;
         }
+
         let push = match command {
             QueueCommand::Push(push) => push,
             QueueCommand::Cancel(cancel) => return Some(Accepted::Cancel(id, cancel)),

@@ -105,6 +105,7 @@ impl Replies {
             if queue.memory() < BEHIND_BYTES {
                 continue;
             }
+
             let last = before.get(client);
             let messages = queue.stats().messages;
             let unchanged = last.filter(|it| it.messages == messages);
@@ -114,6 +115,7 @@ impl Replies {
                 read_at: unchanged.map_or(now, |it| it.read_at),
             };
             self.behind.insert(*client, behind);
+
             let since = match bytes / 2 < budget {
                 true => behind.read_at,
                 false => behind.since,

@@ -102,6 +102,7 @@ impl Rights {
             Some(rule) => asked.iter().flat_map(|it| rule.narrowed(it)).collect(),
         };
         patterns.services.handle_client_rule(client, rule.clone());
+
         let name = rule.as_ref().map(|it| it.name.as_str());
         router.handle_share(client, name);
         patterns.queues.handle_share(client, name);
@@ -115,10 +116,12 @@ impl Rights {
                 let stays = |it: &Vec<u8>| now.iter().any(|now| it.starts_with(now));
                 !before.iter().all(stays)
             };
+
             let shrunk: Vec<Vec<u8>> = asked.iter().filter(shrinks).cloned().collect();
             for prefix in &shrunk {
                 note_denied(context, client, Right::Subscribe, prefix);
             }
+
             let missing = asked.difference(&wanted);
             let refused = missing.filter(|it| shrunk.contains(it) || unreported.contains(it));
             let restricted = Restricted {
@@ -130,6 +133,7 @@ impl Rights {
             };
             self.restricted.insert(client, restricted);
         }
+
         for prefix in held.difference(&wanted) {
             router.handle_unsubscribe(client, prefix);
         }
@@ -190,6 +194,7 @@ impl Rights {
         if prefix.len() > MAX_PREFIX_BYTES {
             return Err(SubscribeError::TooLong);
         }
+
         if !restricted.asked.contains(prefix) {
             let bytes = restricted.asked_bytes + prefix.len();
             if !limits.allow_prefixes(restricted.asked.len() + 1, bytes) {
@@ -198,6 +203,7 @@ impl Rights {
             restricted.asked.insert(prefix.to_vec());
             restricted.asked_bytes = bytes;
         }
+
         let allowed = restricted.rule.narrowed(prefix);
         let is_whole = allowed.iter().any(|it| it == prefix);
         if !is_whole && restricted.refused.len() < MOST_REFUSED {
@@ -276,6 +282,7 @@ impl Clients {
         let Some(Restricted { rule, scope, .. }) = self.rights.restricted.get(&client) else {
             return true;
         };
+
         let (right, name, id) = match command {
             Command::Publish { id, topic, .. } => (Right::Publish, topic.clone(), id.clone()),
             Command::Work { queue, .. } | Command::Unwork { queue } => {
@@ -321,6 +328,7 @@ impl Clients {
             | Command::Unserve { .. }
             | Command::GetTopic { .. } => return true,
         };
+
         let may = self.rights.may(context, client, right, &name);
         if !may {
             deny(
@@ -331,6 +339,7 @@ impl Clients {
                 &id,
             );
         }
+
         may
     }
 }

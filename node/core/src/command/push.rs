@@ -98,6 +98,7 @@ impl Push {
         if let Some(text) = wrong_queue_name(&queue) {
             return Err(text);
         }
+
         let later = |format| Ok::<_, String>((delay(message.get(at + 1), format)?, at + 2));
         let (delay, body_at) = match first {
             PUSH => (Time::ZERO, 3),
@@ -120,6 +121,7 @@ impl Cancel {
         let (Some(queue), Some(task), 4) = (message.get(2), message.get(3), message.count()) else {
             return Err(CANCELS.into());
         };
+
         // A failing message blocks its topic in a sticky group, until an operator removes it.
         let is_group = groups::parts(&queue).is_some_and(|(group, prefix)| {
             (1..=MAX_NAME_BYTES).contains(&group.len()) && prefix.len() <= MAX_PREFIX_BYTES
@@ -127,6 +129,7 @@ impl Cancel {
         if !is_group && let Some(text) = wrong_queue_name(&queue) {
             return Err(text);
         }
+
         let task = TaskId::parse(&task).ok_or(
             "this is no id of a task: a tracked push gets one with its ack, and `zmesh queue \
              tasks` shows them",

@@ -20,6 +20,7 @@ pub(super) fn request(message: &Parts<'_>) -> Result<Command, Wrong> {
     if name.len() > MAX_NAME_BYTES {
         return Err(NAME_RULE.into());
     }
+
     let name = Bytes::copy_from_slice(&name);
     let body = message.from(3);
     Ok(match message.first() {
@@ -43,6 +44,7 @@ pub(super) fn request_within(message: &Parts<'_>) -> Result<Command, Wrong> {
     if name.len() > MAX_NAME_BYTES {
         return Err(NAME_RULE.into());
     }
+
     let name = Bytes::copy_from_slice(&name);
     let millis = message.get(3).and_then(|it| number(&it, u32::MAX));
     let deadline = millis.map(|it| Time::from_millis(it.into()));
@@ -86,6 +88,7 @@ pub(super) fn get(message: &Parts<'_>) -> Result<Command, Wrong> {
     if prefix.len() > MAX_PREFIX_BYTES {
         return Err(format!("a prefix has at most {MAX_PREFIX_BYTES} bytes").into());
     }
+
     let next = message.get(2).unwrap_or_default();
     let (set, is_partial) = match next.split_last() {
         Some((&PARTIAL, set)) if set.len().is_multiple_of(8) => (set, true),
@@ -112,6 +115,7 @@ pub(super) fn serve(message: &Parts<'_>) -> Result<Command, Wrong> {
     if let Some(text) = names::wrong_worker_name(&service) {
         return Err(text.into());
     }
+
     let service = Bytes::copy_from_slice(&service);
     match number(&credit, MAX_CREDIT) {
         Some(credit) => Ok(Command::Serve {

@@ -44,6 +44,7 @@ impl Delivery {
         if matches!(profile.kind, ClientKind::Puller(_)) {
             start.begin(now);
         }
+
         let has_window = profile.gives_receipts() && profile.kind.pulls();
         Self {
             unwritten: Unwritten::default(),

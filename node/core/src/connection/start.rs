@@ -64,6 +64,7 @@ impl Start {
                 Interest::Expected => Some(began_at + RENEWAL_TIMEOUT),
                 Interest::Unwanted => None,
             };
+
             if self.held_until > Some(now) {
                 break;
             } else if interest == Interest::Wanted && is_backlog {

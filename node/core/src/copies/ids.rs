@@ -44,6 +44,7 @@ impl Ids {
         if origin == STAND_IN || new.is_empty() {
             return false;
         }
+
         let index = self.find(origin).unwrap_or_else(|index| {
             let numbers = Numbers {
                 origin,
@@ -53,11 +54,13 @@ impl Ids {
             self.origins.insert(index, numbers);
             index
         });
+
         let Numbers {
             ranges, used_at, ..
         } = &mut self.origins[index];
         *used_at = at.max(*used_at);
         self.ranges -= ranges.len();
+
         let is_new = ranges.insert(*new.start(), *new.end());
         self.ranges += ranges.len();
         is_new

@@ -114,6 +114,7 @@ impl Core {
         if self.is_newly_used() {
             self.base.absences.note_use();
         }
+
         let is_restoring = self.is_restoring();
         let context = &mut self.base.context;
         let all = &self.base.patterns;
@@ -132,6 +133,7 @@ impl Core {
         self.base.absences.state(mesh, holdings, is_settled, now);
         self.base.absences.review(&mut context.mesh, now);
         self.base.disk.note_evidence(&mut self.base.absences, now);
+
         let emptied = self.base.absences.review_emptied(&context.mesh).into_iter();
         context.outputs.extend(emptied.map(Output::MemberEmptied));
         if std::mem::replace(&mut self.announced, self.base.absences.changes()) != self.announced {

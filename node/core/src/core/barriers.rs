@@ -65,12 +65,14 @@ impl Core {
         let Some(barrier) = self.barriers.0.get_mut(&peer) else {
             return;
         };
+
         let has_same_ring = mesh.is_live(peer) && mesh.ring().digest() == barrier.ring;
         barrier.agrees = has_same_ring && patterns.values.has_handed_off(peer);
         if barrier.agrees && patterns.queues.delays_handoff(peer) {
             patterns.queues.note_same_ring(peer);
             barrier.agrees = false;
         }
+
         if is_due || barrier.agrees {
             barrier.is_answered = false;
             patterns.note_barrier(peer);

@@ -57,6 +57,7 @@ impl Core {
         {
             return Some(again);
         }
+
         // Send the topic rules first, because the peer must know them before it gets data that they
         // apply to.
         let rules = self.next_rules(peer).or_else(|| self.next_records(peer));
@@ -86,6 +87,7 @@ impl Core {
         {
             return self.base.context.number(peer, next);
         }
+
         let is_first = *turn
             .has_tunnels_first
             .get_or_insert_with(|| self.tunnels.begin_turn(peer));
@@ -97,6 +99,7 @@ impl Core {
                     .take_message(&mut self.base.context, peer, turn)
             })
             .or_else(|| self.next_of_tunnels(peer))?;
+
         let is_awaited = match &*next {
             // Ask for an ack at once, because a tunnel sizes its send window by the delay of acks.
             Carried::Tunnel(_) => true,
@@ -200,6 +203,7 @@ impl Core {
                 .handle_status(context, patterns, peer, status, paused_ms),
             Carried::Session(_) | Carried::PubSub(_) => {}
         }
+
         // If this message has brought this node its first data, stop stating to the peers that it
         // has never had any. This precedes the first ack to a client, because an owner gets a
         // message from its replica before it acks.

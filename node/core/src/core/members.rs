@@ -68,6 +68,7 @@ impl Core {
         let Some(member) = self.base.clients.members_mut().get_mut(client) else {
             return Ok(());
         };
+
         for name in member.subscribe(prefix, &parts)? {
             if !self
                 .edges
@@ -82,6 +83,7 @@ impl Core {
                     .handle_member(client, name, None, Affinity::None, now);
             }
         }
+
         Ok(())
     }
 

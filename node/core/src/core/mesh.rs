@@ -51,10 +51,12 @@ impl Core {
         let context = &mut self.base.context;
         let patterns = &mut self.base.patterns;
         self.base.rules.handle_record(&topology.record);
+
         let gossiped = self.base.rules.read_gossiped(&topology);
         self.base
             .disk
             .handle_topology(&patterns.values, &topology, context.now);
+
         let before = context.mesh.live().clone();
         self.base
             .absences
@@ -64,11 +66,13 @@ impl Core {
             .notices_mut()
             .handle_record(&topology.record);
         self.base.clients.announce_state(&context.mesh);
+
         let live = context.mesh.live();
         let returned = live.difference(&before).copied();
         let returned = returned.filter(|it| context.sessions.has_member(*it));
         let mut returned: Vec<Instance> = returned.collect();
         returned.sort_unstable();
+
         // Drop the unacked requests and tasks for each newly dead peer, because they go to other
         // nodes now. If the peer is alive after all, it must not get them late.
         for gone in before.difference(live) {
@@ -79,11 +83,13 @@ impl Core {
             }
             context.sessions.forget_others(*gone);
         }
+
         patterns.share_links(context);
         patterns
             .router
             .handle_topology(&mut context.sessions, topology, context.now);
         patterns.share_mesh(context);
+
         // Resend this node's state to each peer that was considered dead and is live again, as for
         // a new session. Requests and tasks for that peer were dropped meanwhile.
         returned.into_iter().for_each(|it| self.begin_session(it));

@@ -53,6 +53,7 @@ impl Core {
         if !mesh.has_successor() {
             return None;
         }
+
         let [tasks, topics] =
             [queues.moving(), values.moving()].map(|it| it.unreplicated + it.handing_off);
         let left = tasks + topics;
@@ -61,6 +62,7 @@ impl Core {
         if left.items == 0 && is_placed {
             return None;
         }
+
         let now = mesh.awake_time(now);
         let held_bytes = queues.held_bytes() + stats.bytes;
         let reports = values.progress_reports();

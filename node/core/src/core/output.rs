@@ -22,6 +22,7 @@ impl Core {
                 &self.base.patterns.values,
                 &context.mesh,
             );
+
             let output = self.base.context.outputs.pop_front();
             let output = output.or_else(|| self.base.patterns.poll_output());
             let output = output.or_else(|| self.base.clients.replies_mut().poll_output());
@@ -33,6 +34,7 @@ impl Core {
             if output.is_none() && self.edges.advance(&mut self.base) {
                 continue;
             }
+
             match output? {
                 Output::Inner(inner) => {
                     self.prefetch();
@@ -72,6 +74,7 @@ impl Core {
             values,
             ..
         } = &mut self.base.patterns;
+
         let context = &mut self.base.context;
         let mesh = &context.mesh;
         let now = context.now;

@@ -25,6 +25,7 @@ impl Core {
         if !self.knows_all_rules() {
             return Vec::new();
         }
+
         let mut removed = self.base.rules.removed(now);
         let mut searched = 0;
         removed.retain(|(prefix, _)| {
@@ -109,6 +110,7 @@ impl Core {
                 || sessions.unacked_by(peer).any(is_rules)
         };
         let mut unlinked = members.filter(|it| !mesh.is_linked(*it));
+
         // Gossip the rules only if an unlinked member may lack them, or if no peer can link to this
         // node. In the second case, the peers count this node as dead, and would drop its rules
         // after an hour without this gossip.

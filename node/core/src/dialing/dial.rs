@@ -214,6 +214,7 @@ impl Dial {
         if self.chosen() != Some(attempt) {
             return;
         }
+
         let route = attempt.route();
         let overdue_at = now + LINK_OVERDUE_AFTER;
         let old = self.link.replace(Link {
@@ -228,6 +229,7 @@ impl Dial {
             (true, Route::Direct) => self.probation.end(now),
             _ => {}
         }
+
         self.phase = Phase::Idle;
         self.refusal = Refusal::after_link(route);
         self.retry_at = now + MAX_REDIAL_PAUSE;
@@ -265,6 +267,7 @@ impl Dial {
                 search.end_head_start(now);
             }
         }
+
         if route == Route::Direct {
             self.probation.note_failure();
         }

@@ -115,6 +115,7 @@ impl Search {
         if now < self.deadline(peer) {
             return Vec::new();
         }
+
         let usable = (relays.usable)();
         // While gossip considers the peer alive, try ever more relays per round, until all members
         // were tried. Some member must be able to reach a peer that is alive.

@@ -65,12 +65,14 @@ impl SelfTest {
         if now < self.next_at {
             return;
         }
+
         relays.retain(|it| !self.asked.contains(it));
         let room = SMALL_MESH - self.asked.len();
         if relays.len() > room {
             self.shuffle(&mut relays);
             relays.truncate(room);
         }
+
         if relays.is_empty() && self.racing.is_empty() {
             // End this round, because no member has connected this node to itself. Do not fail the
             // test if they all just declined to relay: members also decline while their link to
@@ -78,12 +80,14 @@ impl SelfTest {
             self.has_failed |= std::mem::take(&mut self.has_evidence);
             return self.asked.clear();
         }
+
         if self.asked.is_empty() {
             self.shuffle(&mut relays);
             relays.truncate(FIRST);
             self.next_at = now + SELF_TEST_PAUSE;
             self.has_evidence = false;
         }
+
         for relay in relays {
             self.asked.insert(relay);
             let attempt = outputs.connect_at_once(self.me, Route::Through(relay));

@@ -127,6 +127,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             self.key(FINISHED, Some(name), &[])
                 .erase_below(&[u64::MAX])?;
         }
+
         for (number, ids) in &rows.finished {
             self.key(FINISHED, Some(name), &[*number]).set(Some(ids))?;
         }
@@ -146,6 +147,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             self.key(TASK, Some(name), &[*origin, *last])
                 .set(task.as_ref())?;
         }
+
         Ok(())
     }
 
@@ -154,10 +156,12 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             self.key(SEEN, None, &[partition.get().into()])
                 .set(rows.seen.as_ref().map(|it| (it, &it.ancestry)).as_ref())?;
         }
+
         // Sort the topics like their database keys, so that the writes to one database page follow
         // each other.
         let mut topics = Vec::from_iter(all.values().flat_map(|it| &it.topics));
         topics.sort_unstable_by_key(|(name, _)| (name.len(), *name));
+
         for (name, topic) in topics {
             let end = topic.stay_from.map_or(vec![u64::MAX; 4], numbers);
             self.key(ENTRY, Some(name), &[]).erase_below(&end)?;
@@ -167,6 +171,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
                 self.set(Some(&(entry, shown, entry.fingerprint)))?;
             }
         }
+
         Ok(())
     }
 }
@@ -192,6 +197,7 @@ impl Rows {
             Some(extension) => writer.set(Some(&(&self.header, extension)))?,
             None => writer.set(Some(&self.header))?,
         }
+
         for (scope, ms) in &self.horizons {
             writer.key(HORIZON, None, &[scope.0]).set(ms.as_ref())?;
         }
@@ -262,6 +268,7 @@ impl Rows {
                     // and `push` would allocate room for four.
                     topic.entries.reserve_exact(1);
                 }
+
                 topic.entries.push((
                     rank,
                     EntryRow {

@@ -115,6 +115,7 @@ impl Rows {
             all: Vec::new(),
             bytes: PART_BYTES,
         };
+
         // In the list of groups, each name is followed by entries that describe that group. Put
         // them into the same part of the backup, so that they are restored together.
         let groups = self.groups.unwrap_or_default();
@@ -122,6 +123,7 @@ impl Rows {
             let part = parts.with_room(group.iter().map(|it| NAME_BYTES + it.len()).sum());
             part.groups.get_or_insert_default().extend_from_slice(group);
         }
+
         for (name, mut queue) in self.queues {
             let pause = queue.pause().cloned();
             for (position, (id, task)) in (0..).zip(queue.take_tasks()) {
@@ -134,10 +136,12 @@ impl Rows {
                 queue.tasks.push((id, Some(TaskRow { position, ..task })));
             }
         }
+
         let mut topics = Vec::new();
         for (partition, rows) in self.partitions {
             topics.extend(rows.topics.into_iter().map(|it| (it.0, partition, it.1)));
         }
+
         // Sort the topics like their database keys, so that restoring one part of the backup
         // changes few database pages.
         topics.sort_unstable_by(|(a, ..), (b, ..)| (a.len(), a).cmp(&(b.len(), b)));
@@ -149,6 +153,7 @@ impl Rows {
             let rows = part.partitions.entry(partition).or_default();
             rows.topics.insert(name, topic);
         }
+
         parts.all
     }
 }

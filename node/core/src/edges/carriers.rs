@@ -91,12 +91,14 @@ impl Carriers {
         end.epoch.number = u64::MAX;
         end.node = u64::MAX;
         end.client = u32::MAX;
+
         let earlier = self.all.range(..=&end).rev().map(|it| it.0);
         let mut series =
             earlier.take_while(|it| it.rule == end.rule && it.epoch.edge == end.epoch.edge);
         let Some(newest) = series.next() else {
             return;
         };
+
         for former in series.filter(|it| it.epoch < newest.epoch) {
             let node = Instance(former.node);
             let client = ClientId(former.client);

@@ -169,11 +169,13 @@ impl Edge {
             self.waits.handle_hub(client, waits, context.now);
             return Ok(());
         }
+
         if matches!(packet, Packet::Pong(..)) && self.sessions.terms().is_some() {
             self.requests.note_heard(context.now);
         }
         let is_session = matches!(packet, Packet::Session(..));
         self.is_founder |= matches!(packet, Packet::Welcome(_)) && self.is_blank(context.base);
+
         // Stop telling the hub that this edge has started without stored data once the hub answers
         // in an uplink session. Sessions open only after that news was sent, so the hub has it.
         self.is_founder &= !is_session;
@@ -187,6 +189,7 @@ impl Edge {
             self.report_custody(context);
             self.share_uplink(context);
         }
+
         Ok(())
     }
 
@@ -309,6 +312,7 @@ impl Edge {
         self.messages.handle_tick();
         self.flushes.handle_tick();
         self.clock.handle_tick(context);
+
         let fetched = self.fetched.len();
         self.fetched.retain(|_, until| context.now < *until);
         self.review.is_needed |= self.fetched.len() < fetched;
@@ -318,6 +322,7 @@ impl Edge {
                 .handle_tick(context, &mut self.sessions, &mut self.rules, &self.clock);
         self.requests
             .review(context, &mut self.facts, &self.sessions, self.rules.local());
+
         let backlog = self.own_backlog(context.base);
         self.facts.share(context, Fact::Backlog(backlog));
         let total: Backlog = self.facts.backlog(context.base.mesh());
@@ -330,11 +335,13 @@ impl Edge {
         if let Some(client) = self.unused.take() {
             self.connect(context, client);
         }
+
         let connection = self.uplink.connection().or(self.unused);
         match connection.filter(|_| self.facts.differ(context.now)) {
             Some(client) => self.uplink.refuse(context, client, MEMBERS_DIFFER),
             None => self.uplink.handle_tick(context, total),
         }
+
         self.moving.handle_tick(context);
         self.watch_waits(context);
         self.release_subscriptions(context);
@@ -350,6 +357,7 @@ impl Edge {
         if !std::mem::take(&mut self.is_due) && !self.keeper.is_due(context.base) {
             return false;
         }
+
         context.common.hub_start = self.clock.start(context);
         let sessions = &mut self.sessions;
         let rules = &mut self.rules;
@@ -367,6 +375,7 @@ impl Edge {
             self.messages
                 .review(context, &mut self.facts, rules.local());
         }
+
         let last_get = self.proxies.last_get();
         let writes = self.keeper.writes();
         let flushed = self.flushes.advance(context, last_get, writes);
@@ -399,6 +408,7 @@ impl Edge {
             let allowed = terms.allowed(Right::Publish).clone();
             context.base.patterns.router.storing().allowed = Some(allowed);
         }
+
         self.messages.review(context, &mut self.facts, local);
         let wanted = self.facts.wanted();
         let [subscribed, mirrored] = [&wanted, &self.keeper.mirrored()].map(|all| {
@@ -408,6 +418,7 @@ impl Edge {
         if self.keeper.has_confirmed() {
             self.lingering.note_confirmed();
         }
+
         let lingering = self.lingering.review(subscribed, &mirrored, context.now);
         if let Some(terms) = self.sessions.terms() {
             let plain = wanted.iter().filter(|it| !self.rules.hub().keeps_all(it));
@@ -416,6 +427,7 @@ impl Edge {
             self.keeper
                 .set_wanted(&wanted.or(&lingering), terms, self.rules.hub());
         }
+
         self.keeper.share(context, &mut self.facts);
         self.facts
             .share(context, Fact::Topics(self.topics.confirmed()));

@@ -193,6 +193,7 @@ impl Hub {
         if connection.is_silent(context.now) {
             return Err(Broken);
         }
+
         connection.heard_at = context.now;
         match (packet, &mut connection.edge) {
             (
@@ -249,6 +250,7 @@ impl Hub {
             }
             _ => return Err(Broken),
         }
+
         self.check_growth(context);
         Ok(())
     }
@@ -280,6 +282,7 @@ impl Hub {
             self.due.clear();
             return false;
         }
+
         self.check_moves(context.now);
         let version = context.base.router().interest_version();
         self.review.is_needed |= std::mem::replace(&mut self.version, version) != version;
@@ -290,6 +293,7 @@ impl Hub {
         let Some(id) = self.due.pop_first() else {
             return false;
         };
+
         let is_reviewed = !self.review.is_needed;
         match self
             .sessions
@@ -300,6 +304,7 @@ impl Hub {
             Some(Err(Broken)) => self.end(context, id),
             Some(Ok(false)) | None => {}
         }
+
         if self
             .sessions
             .get(&id)
@@ -326,6 +331,7 @@ impl Hub {
         self.retire_services(context);
         self.finish_moves(context);
         self.spread_edges(context);
+
         let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
         silent.for_each(|it| context.output(Output::CloseClient(*it.0)));
         let patience = if context.common.is_leaving {

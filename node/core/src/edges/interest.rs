@@ -175,6 +175,7 @@ impl Subscriber {
                 parts.push(segment.bytes);
             }
         }
+
         match parts.len() {
             0 => self.placed.pop_front().map(|it| it.1),
             1 => parts.pop().map(Frame::Messages),

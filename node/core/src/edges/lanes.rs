@@ -117,6 +117,7 @@ impl Lane {
             };
             append(stream, &part);
         }
+
         self.offset = end;
         if end == frame.len() {
             self.bytes -= end;
@@ -165,10 +166,12 @@ impl Parts {
         let rest = part.len().saturating_add(missing as usize);
         let known = self.frames.remove(&lane);
         self.memory -= known.as_ref().map_or(0, |it| FRAME_BYTES + it.0.capacity());
+
         let (mut frame, length) = known.unwrap_or((Vec::new(), rest));
         if length - frame.len() != rest || self.frames.len() >= MAX_ITEMS {
             return Err(Broken);
         }
+
         if frame.spare_capacity_mut().len() < part.len() {
             frame.reserve_exact(rest.min(frame.len().max(part.len())));
         }
@@ -176,6 +179,7 @@ impl Parts {
         if missing == 0 {
             return Frame::decode(&frame.into()).map(Some).map_err(|_| Broken);
         }
+
         self.memory += FRAME_BYTES + frame.capacity();
         self.frames.insert(lane, (frame, length));
         Ok(None)

@@ -58,6 +58,7 @@ impl Members {
             _ if waiting.len() >= MAX_WAITING => return,
             _ => {}
         }
+
         waiting.push_back(notice);
         base.context.outputs.push_back(Output::Link(to));
     }

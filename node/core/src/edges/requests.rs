@@ -107,6 +107,7 @@ impl<T> Asked<T> {
         invariant("only waiting requests count as waiting bytes", || {
             self.waiting.is_empty() == (self.waiting_bytes == 0)
         });
+
         let mut expired = Vec::new();
         let mut goes_on = true;
         while std::mem::take(&mut goes_on) {
@@ -125,6 +126,7 @@ impl<T> Asked<T> {
                 if !is_expired && stream.is_none() {
                     return true;
                 }
+
                 let (request, _) = line.pop_front().expect("it has a first one");
                 self.waiting_bytes -= REQUEST_BYTES + request.body.len();
                 if let Some(stream) = stream {
@@ -135,10 +137,12 @@ impl<T> Asked<T> {
                     let open = self.open.remove(&request.id);
                     expired.extend(open.map(|it| (request.id, it.asker)));
                 }
+
                 goes_on = true;
                 !line.is_empty()
             });
         }
+
         expired
     }
 
@@ -250,6 +254,7 @@ impl Request {
             let failure = (Code::Timeout.name().into(), EXPIRED.into());
             return stream.send(&Frame::Reply(id, Err(failure)));
         }
+
         match left.map(|it| it.min(most).max(MIN_DEADLINE).as_millis().to_string()) {
             Some(millis) => {
                 let head = [

@@ -185,6 +185,7 @@ impl Stream {
             self.reported = taken;
             return Some(Step::Ack(taken));
         }
+
         let is_open = self.sent - self.acked < (PIECE_BYTES + self.window) as u64;
         let has_more = !self.unsent.is_empty() || !self.has_empty_lanes();
         if self.in_flight == self.unacked.len() && is_open && has_more {
@@ -199,10 +200,12 @@ impl Stream {
                 .push_back((self.sent, split(&mut self.unsent, length), now));
             self.sent += length as u64;
         }
+
         let compresses = compresses.unwrap_or_else(|| self.is_slow());
         let (offset, bytes, at) = self.unacked.get_mut(self.in_flight)?;
         self.in_flight += 1;
         *at = now;
+
         let packed = (compresses && bytes.len() >= MIN_PACKED_BYTES)
             .then(|| lz4_flex::block::compress(bytes));
         let packed = packed.filter(|it| it.len() < bytes.len());
@@ -251,6 +254,7 @@ impl Stream {
         invariant("a stream sends no more than its receiver accepts", || {
             self.sent - self.acked <= (MAX_WINDOW + 2 * PIECE_BYTES) as u64
         });
+
         let is_used = 2 * self.backlog() >= self.window;
         self.acked = self.acked.max(offset);
         while self

@@ -142,6 +142,7 @@ impl HubRules {
             is_feed: self.feeds.contains(&rule.prefix),
             is_removed: false,
         });
+
         let applies = |rule: &&TopicRule| {
             local.covers(rule.prefix.as_bytes())
                 || !self

@@ -61,6 +61,7 @@ impl Filter<'_> {
         {
             return (chunk, false);
         }
+
         let mut passes = self.matcher();
         let mut has_dropped = false;
         let mut selected = Vec::new();
@@ -166,6 +167,7 @@ impl Topics {
         let client = self.client();
         let mut has_changed = false;
         self.is_new &= !wanted.is_empty();
+
         while stream.has_frame()
             && !self.moving.has_passed
             && context.base.may_read(client)
@@ -177,6 +179,7 @@ impl Topics {
                 self.incoming.is_pending = true;
                 self.report_gap(context, wanted);
             }
+
             match frame {
                 Frame::Messages(chunk) => {
                     let mut all = spans(&chunk, filter.incoming)?;
@@ -204,8 +207,10 @@ impl Topics {
                 Frame::Passed(more, is_last) => self.moving.add_passed(more, is_last)?,
                 _ => return Err(Broken),
             }
+
             self.report_gap(context, wanted);
         }
+
         self.report_gap(context, wanted);
         if self.moving.is_paused {
             return Ok(has_changed);
@@ -240,6 +245,7 @@ impl Topics {
                 }
             }
         }
+
         if self.outgoing.take(context.now) {
             stream.send(&Frame::Gap);
         }

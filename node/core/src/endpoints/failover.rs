@@ -131,6 +131,7 @@ impl Candidacy {
         if self.known_at.is_none() && router.is_announced(&candidate(address, self.place)) {
             self.known_at = Some(now);
         }
+
         let holders = BTreeSet::from_iter(router.announcers_of(&holder(address)));
         let holds = self.is_chosen(router, mesh, address, &holders, now);
         let mut replaced = self.replaced.clone();
@@ -138,6 +139,7 @@ impl Candidacy {
             self.trying_since = now;
             replaced.extend(&holders);
         }
+
         replaced.retain(|it| holders.contains(it));
         self.set_replaced(router, address, replaced);
         self.set_holds(router, address, holds);
@@ -165,6 +167,7 @@ impl Candidacy {
                 .map(|(node, place)| (Reverse(place), rank(node)))
                 .max()
         };
+
         let is_replaced = router
             .announcers_of(&replacement(address, mesh.me()))
             .any(|it| mesh.is_live(it));

@@ -82,6 +82,7 @@ impl Fitness {
         let mesh = core.mesh();
         let failure = self.failure(core, members, now);
         self.count_returns(mesh, failure.is_some(), now);
+
         let reason = failure
             .or(self.is_weightless.then_some(Standby::Weightless))
             .or(self.must_wait(members, now).then_some(Standby::Flapping));
@@ -115,10 +116,12 @@ impl Fitness {
         // missing link is otherwise their fault. Once this node has failed, any member counts.
         let has_company = linkable > 0 || self.has_failed && is_any_heard;
         self.in_company_since = has_company.then_some(company);
+
         let targets = self.has_targets_since.unwrap_or(now);
         let is_proven = self.has_failed && self.has_targets_since.is_some();
         let needed = if is_proven { 1 } else { 2 };
         self.has_targets_since = (linkable >= needed).then_some(targets);
+
         let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
         // Measure how long the links or the disk have failed only from the end of this node's last
         // pause, so that a pause is not taken for a failure. A failure found earlier still counts.

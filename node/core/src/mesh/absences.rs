@@ -211,6 +211,7 @@ impl Absences {
             mesh.is_in_ring() || mesh.own_standby().is_some() && !mesh.is_unreachable();
         mesh.handle_topology(topology, now);
         self.own.set_name(name_in(&topology.record, mesh.me));
+
         for peer in &topology.peers {
             let member = Member::decode(&peer.record).ok();
             let is_member = member.as_ref().is_none_or(has_joined);
@@ -224,6 +225,7 @@ impl Absences {
             });
             process.was_running |= is_first_sight && is_member;
             process.is_listed = true;
+
             let record = &mut process.record;
             record.statement.name = name_in(&peer.record, peer.instance);
             self.unmet.remove(record.name());
@@ -233,6 +235,7 @@ impl Absences {
                 self.roster.note(record.name(), Some(peer.instance), now);
             }
         }
+
         if !topology.peers.is_empty() {
             self.seeds = Some(Default::default());
             self.evidence.drained_as.take_if(|it| *it != mesh.me.0);
@@ -261,11 +264,13 @@ impl Absences {
         self.cover();
         self.review_replaced(now);
         (self.awaited, self.doubted, self.unmerged, self.disks) = Default::default();
+
         let concerned = self.processes.iter();
         let concerned = concerned.filter(|(_, it)| it.away.is_some() || it.was_awaited);
         for process in Vec::from_iter(concerned.map(|it| *it.0)) {
             self.judge(mesh, process, now);
         }
+
         let live = self.live().map(|it| &it.record.statement);
         let overdue = live
             .chain([self.own.statement()])
@@ -280,6 +285,7 @@ impl Absences {
             Some((seeds, _)) if self.is_left_out => self.doubted.extend(seeds.clone()),
             _ => {}
         }
+
         mesh.set_doubt(!self.doubted.is_empty());
         mesh.set_coverage(
             match (self.awaited.is_empty(), self.unmerged.is_empty()) {
@@ -305,6 +311,7 @@ impl Absences {
             true => has_last_copies && self.has_successor(record),
             false => !mesh.has_agreed(id),
         };
+
         // If this node drains, do not count the data of a member that has left as missing. Such a
         // member has taken data with it because the whole mesh is stopping.
         let stops = mesh.is_leaving && mesh.state_of(id).standing() == Standing::Left;
@@ -312,6 +319,7 @@ impl Absences {
         one.had_last_copies = had_last_copies;
         one.record.fate.is_lost |= is_lost;
         one.returned_at = is_back.then(|| one.returned_at.unwrap_or(now));
+
         let fate = one.record.fate;
         let name = || one.record.name().into();
         let is_lost = one.record.is_loss_open();
@@ -320,16 +328,19 @@ impl Absences {
         if is_lost && !mesh.needs_replica() {
             mesh.note_loss(one.age(now), now);
         }
+
         let is_absent = has_last_copies && !is_back && one.record.has_disk();
         if is_lost || is_absent && !fate.is_forgotten {
             self.disks.insert(name());
         }
+
         let waited = one.returned_at.map_or(one.age(now), |at| now - at);
         let is_over = fate.is_accepted || stops || one.age(now).max(waited) >= DATA_LOST_AFTER;
         let is_given_up =
             has_last_copies && !is_back || fate.is_lost && !one.record.is_dispensable();
         let is_doubted = is_over && is_given_up && self.is_left_out && !fate.is_accepted && !stops;
         one.was_awaited = (has_last_copies || is_lost || is_back) && !is_over || is_doubted;
+
         if is_doubted {
             self.doubted.insert(name());
         } else if one.was_awaited && is_back && waited < RETURN_MERGE_TIMEOUT {
@@ -339,6 +350,7 @@ impl Absences {
         } else if is_given_up && !stops {
             mesh.note_loss(one.age(now), now);
         }
+
         if is_away && one.was_awaited && one.shared.is_none() {
             one.share(&mut self.changes);
         }
@@ -351,6 +363,7 @@ impl Absences {
             let state = mesh.state_of(*id);
             it.is_stranger &= !state.is_any_up() && it.record.statement.version == 0;
             it.record.fate.has_joined |= it.is_member && !it.is_stranger;
+
             let fate = it.record.fate;
             if mesh.is_live(*id) {
                 if it.away.take().is_some() {
@@ -366,12 +379,14 @@ impl Absences {
                 it.is_returning = mesh.gap_of(*id) == Some(Gap::Cut);
                 continue;
             }
+
             // Count the process as absent, because gossip does not report it alive. The exception
             // is a new process that has linked to this node before gossip has heard of it.
             let is_new = state.standing() == Standing::Unknown && !it.was_live;
             if !(is_new && state.is_accepted()) {
                 it.away.get_or_insert((now, Time::ZERO));
             }
+
             // If a peer has left right after a cut, do not assume that this node has its final
             // statement of who has its copies. The peer may have considered this node dead, and so
             // may have left without delivering that statement.

@@ -160,6 +160,7 @@ impl Contact {
         let before = self.state;
         let barrier = self.barrier;
         change(self);
+
         let is_down = !self.state.is_up() || !self.state.is_accepted();
         self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
         let has_lasted = |since: Option<Awake>, time| since.is_some_and(|it| now >= it + time);

@@ -131,11 +131,13 @@ impl Sites {
         let Ok(own) = Member::decode(&topology.record) else {
             return sites;
         };
+
         sites.own = Site::of(&own);
         for peer in &topology.peers {
             let Ok(member) = Member::decode(&peer.record) else {
                 continue;
             };
+
             let node = peer.instance;
             let site = Site::of(&member);
             let distance = sites.own.distance(&site);
@@ -153,6 +155,7 @@ impl Sites {
             sites.leaving.extend(member.leaving.then_some(node));
             sites.peers.insert(node, distance);
         }
+
         sites.staying = staying.map(|(_, _, node)| node);
         sites
     }

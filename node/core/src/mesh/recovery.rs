@@ -203,6 +203,7 @@ impl Mesh {
                 is_only_suspicion: false,
             }));
         }
+
         let gaps = self.current().filter(|it| self.has_gap_to(*it)).count();
         let is_apart = gaps > 0 || has_dissent && (before.is_apart || away.is_some());
         let changed_at = match is_apart == before.is_apart {

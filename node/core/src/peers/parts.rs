@@ -72,6 +72,7 @@ impl Joined {
         {
             self.0 = buffer;
         }
+
         part.body
             .iter()
             .for_each(|bytes| self.0.extend_from_slice(bytes));
@@ -85,6 +86,7 @@ impl Joined {
         let Ok(Item::Message(span)) = item_at(&whole, 0, LIMITS) else {
             return Err(BadMessage::Records);
         };
+
         match wire::decode(&whole, &span) {
             Ok(Carried::PubSub(message)) if !matches!(message, Message::Part(_)) => {
                 Ok(Some(message))

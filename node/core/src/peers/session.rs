@@ -135,6 +135,7 @@ impl Session {
         if epoch != self.epoch {
             return (first, Vec::new());
         }
+
         let count = (number + 1).since(self.first).unwrap_or(0) as usize;
         let count = count.min(self.unacked.len());
         self.first += count as u64;
@@ -142,6 +143,7 @@ impl Session {
         // the peer got them over the previous link. Their resend is then skipped, and `None` makes
         // this node tell the peer which sequence number comes next.
         self.sent = self.sent.and_then(|sent| sent.checked_sub(count));
+
         let mut asked_at = None;
         let newest_first = self.unacked.drain(..count).rev().map(|it| {
             // Compute how long this node waited after sending this message before it asked for an
@@ -150,6 +152,7 @@ impl Session {
             let until = *asked_at.insert(it.asked_at.or(asked_at).unwrap_or(it.sent_at));
             until.saturating_sub(it.sent_at)
         });
+
         let mut acked = Vec::from_iter(newest_first);
         acked.reverse();
         (first, acked)

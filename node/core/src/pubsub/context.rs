@@ -181,6 +181,7 @@ impl Context {
             // messages, and resends them when the next session begins.
             return;
         }
+
         if peer.traffic.outgoing.may_be_idle() {
             self.outputs.push_back(Output::Link(peer.instance()));
         }

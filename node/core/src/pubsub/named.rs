@@ -66,6 +66,7 @@ impl NamedClients {
         if context.clients.is_withdrawn() || !context.clients.set_name(client, &name) {
             return;
         }
+
         let mut named = NamedClient::new(client, context.now);
         if let Some(before) = self.clients.get_mut(&name) {
             named.spares = std::mem::take(&mut before.spares);
@@ -75,16 +76,19 @@ impl NamedClients {
                 self.released.push(before.client);
                 replaced = (named.spares.len() > MAX_SPARES).then(|| named.spares.remove(0));
             }
+
             context.outputs.extend(replaced.map(Output::Replaced));
             if let Some(progress) = context.clients.progress_mut(before.client) {
                 progress.set_active(false);
             }
+
             // Give up the right to deliver to this client, so that another of its nodes takes over.
             // That node still has the messages that were published before this new connection
             // opened.
             named.give_up(before.tenure(), context.me);
             named.has_replaced = true;
         }
+
         subscriptions.hold(context, client, &name);
         self.clients.insert(name.clone(), named);
         self.changed.insert(name);
@@ -224,12 +228,14 @@ impl NamedClients {
         let Some(named) = self.clients.get_mut(name) else {
             return;
         };
+
         let client = named.client;
         let is_known = subscriptions.interest().is_ready(name);
         named.find_others(context, name);
         if named.review(context, is_known) {
             subscriptions.notify_ready(context, client);
         }
+
         let is_ready = |prefix: &[u8]| subscriptions.interest().is_ready(prefix);
         catching_up::review(context, client, is_ready);
         for node in named.due() {
@@ -238,6 +244,7 @@ impl NamedClients {
         let Some(how) = named.end(context) else {
             return;
         };
+
         subscriptions.release(context, name);
         self.remove(context, name, client);
         if how == End::Alone {
@@ -265,6 +272,7 @@ impl NamedClients {
         let Some((name, named)) = self.find(context, client) else {
             return;
         };
+
         let others: Vec<Instance> = named.others().collect();
         if named.is_leaving() {
             self.changed.insert(name.clone());
@@ -272,6 +280,7 @@ impl NamedClients {
         if !is_news {
             return;
         }
+
         for node in others {
             let due = self.due.entry(node).or_default();
             if due.is_empty() {
@@ -330,6 +339,7 @@ impl NamedClients {
                 self.due.entry(node).or_default().insert(name);
             }
         }
+
         (!states.is_empty()).then_some(Message::Clients(states))
     }
 

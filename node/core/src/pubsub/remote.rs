@@ -177,6 +177,7 @@ impl Remote {
                 lost.push((body, tally));
             }
         }
+
         let traffic = &mut self.traffic;
         traffic.due = Due::default();
         traffic.answers = Answers::default();
@@ -217,6 +218,7 @@ impl Remote {
         self.traffic
             .given
             .add(header.messages.into(), header.length as usize);
+
         let exempt = may_exempt && addition.flight.is_some() && !is_droppable;
         addition.tally = Tally {
             exempt: exempt || is_droppable,
@@ -224,6 +226,7 @@ impl Remote {
             is_droppable,
             ..Tally::default()
         };
+
         let traffic = &mut self.traffic;
         traffic.exempt_bytes += if exempt { header.length as usize } else { 0 };
         let keeps_order = || traffic.interest.has_named_clients();
@@ -277,6 +280,7 @@ impl Remote {
             exempt += tally.bytes;
             tally.flights.iter().for_each(|flight| each(flight));
         }
+
         self.traffic.exempt_bytes += exempt;
         invariant(
             "a peer's exempt bytes are those of its exempt batches",

@@ -123,10 +123,12 @@ impl Router {
             receiver,
             named,
         } = self;
+
         let in_flight = &mut origin.in_flight;
         invariant("the router knows the status of each session", || {
             context.peers.agrees_with(sessions)
         });
+
         let late = now.saturating_sub(context.next_tick);
         let was_paused = context.at(now).has_stood_still();
         let ran_until = if was_paused { context.next_tick } else { now };
@@ -134,12 +136,14 @@ impl Router {
             .unknown_interest
             .handle_tick(&context.stats, ran_until);
         context.next_tick = now + TICK;
+
         // Add to the statistic of how long publishers were paused, and resume those that are within
         // their budgets. Some were paused because messages of disconnected publishers had used up
         // the node's budget, and only this tick resumes them.
         context.stats.throttled_time += (TICK + late) * context.publishers.throttled() as u32;
         context.resume_publishers();
         owner.handle_tick(now);
+
         let slow = context.clients.slow_changes(now).into_iter();
         let changes = slow.map(|(client, change)| Output::Slow(client, change));
         context.outputs.extend(changes);
@@ -150,6 +154,7 @@ impl Router {
             members.joining.greet_again(context, subscriptions);
             context.refresh.doubt_all();
         }
+
         members.joining.resume_if_due(now);
         subscriptions.check_ready(context);
         catching_up::retry(context);
@@ -162,6 +167,7 @@ impl Router {
         }
         sessions.handle_tick(&mut context.outputs, now);
         context.clients.compact();
+
         let budget = context.limits.queue_budget;
         let stats = &mut context.stats;
         for client in context.clients.close_stalled(budget, stats, now) {
@@ -188,6 +194,7 @@ impl Router {
             receiver,
             named,
         } = self;
+
         let groups = members.take_orphaned_groups();
         subscriptions.inherit_groups(context, groups);
         let ended = members.take_ended();
@@ -198,6 +205,7 @@ impl Router {
             named.touch();
             subscriptions.check_ready(context);
         }
+
         named.review_changed(context, subscriptions);
         for client in named.take_released() {
             receiver.release(context, client);
@@ -425,11 +433,13 @@ impl Router {
             }
             self.receiver.release(context, client);
         }
+
         let taken = context.clients.pop(client, &mut context.stats, now)?;
         if let Some(lane) = taken.freed {
             let blocked = &mut self.receiver.blocked;
             blocked.unblock(context, |it| *it == (client, lane));
         }
+
         if was_full {
             catching_up::ask(context, client, None);
         }

@@ -235,6 +235,7 @@ impl Queues {
             // Ignore all other commands, because they are not those of a queue's worker.
             _ => {}
         }
+
         self.dispatch_local();
     }
 

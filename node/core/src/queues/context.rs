@@ -159,6 +159,7 @@ impl Context {
         if !self.is_rebalancing() {
             self.arriving = PartitionSet::default();
         }
+
         let former = Arc::clone(self.mesh.ring());
         let ring = mesh.ring();
         self.mesh = mesh.clone();
@@ -167,6 +168,7 @@ impl Context {
         if Arc::ptr_eq(&former, ring) {
             return None;
         }
+
         let is_mine = |ring: &Ring, it| ring.owner(it) == Some(self.me);
         let new = Partition::all().filter(|it| is_mine(ring, *it) && !is_mine(&former, *it));
         self.arriving.extend(new.map(PartitionId::from));

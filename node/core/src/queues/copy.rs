@@ -126,6 +126,7 @@ impl QueueCopy {
         for id in &piece.message_ids {
             self.deduplication.merge(id, now);
         }
+
         let known = self.store.last_position();
         for entry in &piece.tasks {
             let state = match entry.task.standing {
@@ -134,6 +135,7 @@ impl QueueCopy {
             };
             self.store.add(entry, state, Entered::at(now), part);
         }
+
         for (id, note) in piece.notes.iter() {
             self.store.note(*id, note, now);
         }
@@ -278,6 +280,7 @@ pub(super) fn forget_old(
         }
         copy.messages.expire(now);
     }
+
     let ranges = copies.iter().map(|it| it.1.finished.len());
     let most_ranges = context.budgets.ranges();
     let ranges = fair_share(

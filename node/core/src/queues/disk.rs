@@ -74,6 +74,7 @@ impl Queues {
             context.witnessed.restore(queue, &piece.finished, now);
             owner.merge_own(context, queue, piece);
         }
+
         let is_complete = stored.tasks.is_empty() && ids.is_empty();
         if is_complete {
             // Have all disk rows with the queue's finished ids replaced by one. Such rows are
@@ -81,6 +82,7 @@ impl Queues {
             // the restart.
             context.note_dropped(queue);
         }
+
         if is_complete && !self.replicas.spares().is_merging(queue) {
             owner.end_own_merge(context, queue);
         }

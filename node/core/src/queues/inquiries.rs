@@ -114,6 +114,7 @@ impl Inquiries {
         if !open.asked.remove(&from) {
             return;
         }
+
         let next = match (open.round, verdict) {
             // An older owner cannot cancel a task that has not arrived.
             (_, Verdict::Later) | (Round::Found(_), Verdict::Unknown) => {

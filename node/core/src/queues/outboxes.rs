@@ -140,6 +140,7 @@ impl Queues {
         if tasks.is_empty() {
             return;
         }
+
         self.enter(now);
         let tasks = Vec::from_iter(
             tasks
@@ -165,6 +166,7 @@ impl Queues {
                 );
             }
         }
+
         self.dispatch_local();
     }
 

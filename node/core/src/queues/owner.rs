@@ -182,6 +182,7 @@ impl QueueOwner {
             }
             return;
         }
+
         let intake = self.admission.intake_of(context, &self.queues, queue);
         let owned = self.queues.open(context, queue);
         if owned.push(context, intake, (from, after), (tasks, acked)) {
@@ -259,14 +260,17 @@ impl QueueOwner {
         self.groups.observe(context);
         self.searches.review(&self.queues);
         self.moves.check(context, &mut self.queues);
+
         let mut due = self.queues.begin_check(context, self.admission.refused());
         self.admission.limit_dead_letters(context, &mut self.queues);
         self.admission
             .count_usage(context, &self.queues, replica_bytes);
+
         let victim = self.groups.victim(context, &self.queues, &self.admission);
         due.extend(victim.iter().chain(self.groups.in_review()).cloned());
         due.sort();
         due.dedup();
+
         for queue in due {
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.check(context);
@@ -281,6 +285,7 @@ impl QueueOwner {
             self.queues.retire_if_unused(context, &queue, refused);
             self.queues.end_visit(context, &queue);
         }
+
         self.ask_for_pieces(context);
         self.check_unconfirmed(context);
         self.queues.limit_unused(context);
@@ -318,6 +323,7 @@ impl QueueOwner {
         let Some(mut review) = self.groups.review(context, &self.queues, queue, needs_room) else {
             return;
         };
+
         // Moved messages would lose their place in the order.
         review.until = self
             .unordered_until(context, queue)
@@ -327,6 +333,7 @@ impl QueueOwner {
                 .end_review(context, &self.queues.all()[queue], review);
             return;
         }
+
         if needs_room {
             self.admission.note_eviction(context, &self.queues);
         }
@@ -346,6 +353,7 @@ impl QueueOwner {
                 }
             }
         }
+
         // Remove the moved messages from this queue only now, after they have entered the group's
         // other queues. In this order, the replica's node has each message at all times.
         if let Some(owned) = self.queues.get_mut(queue) {
@@ -356,6 +364,7 @@ impl QueueOwner {
             self.groups.end_review(context, owned, review);
             owned.activity_mut().note_review(context.awake_time());
         }
+
         if review.needs_room && self.queues.all()[queue].is_empty(false) {
             self.queues.evict(context, queue);
         }

@@ -82,6 +82,7 @@ impl Queues {
         let Some(stored) = stored else {
             return self.replicas.refuse_change(&mut self.context, key);
         };
+
         if change == Change::Reset {
             self.tell_held(key.node, &key.queue);
         }
@@ -139,8 +140,10 @@ impl Queues {
                     return None;
                 }
             }
+
             piece.tasks.push(entry);
         }
+
         omitted
             .next()
             .is_none()

@@ -193,6 +193,7 @@ impl Pushes {
                 }
             }
         }
+
         queues.iter().for_each(|queue| self.send(context, queue));
         if self.budget.is_at_hard_limit(&context.limits) {
             context.start_ticking();
@@ -219,6 +220,7 @@ impl Pushes {
         if !is_edge {
             self.budget.note_takes_errors(client);
         }
+
         // After an error, a client without notices gets errors for the rest of the batch, so that
         // its later tasks do not overtake the refused one.
         let mut may_reserve = !is_edge && refusal != Some(PushError::Leaving);
@@ -231,6 +233,7 @@ impl Pushes {
                 fail(context, client, push.id, why);
                 continue;
             }
+
             self.budget.begin_wait(client);
             let waiter = Waiter {
                 client,
@@ -238,6 +241,7 @@ impl Pushes {
                 since: now,
                 is_tracked: push.is_tracked,
             };
+
             let outgoing = self.queues.get_mut(&push.queue);
             // If this push repeats an uncommitted task, let the client wait for that task's ack,
             // and add no duplicate. At a full queue, a duplicate could wait until the owner has
@@ -251,6 +255,7 @@ impl Pushes {
                 }
                 continue;
             }
+
             if queues.last() != Some(&push.queue) {
                 queues.push(push.queue.clone());
             }
@@ -262,9 +267,11 @@ impl Pushes {
                 previous: push.previous,
                 is_reserved,
             };
+
             let source = Source::Acked(client, Box::new(acked));
             self.add(context, source, push.queue, &push.body);
         }
+
         queues.iter().for_each(|queue| self.send(context, queue));
         context.start_ticking();
     }
@@ -365,6 +372,7 @@ impl Pushes {
         let Some(outgoing) = self.queues.get_mut(queue) else {
             return;
         };
+
         let newest = outgoing.newest().unwrap_or(0);
         let own = outgoing.newest_own().unwrap_or(0);
         let committed = outgoing.take_committed(number, context.awake_time());
@@ -373,6 +381,7 @@ impl Pushes {
         {
             self.numbers.note_idle(queue, own);
         }
+
         if !committed.is_empty() {
             self.share_progress(context, queue);
         }

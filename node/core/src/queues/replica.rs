@@ -260,6 +260,7 @@ impl Replicas {
             } else if replica.seq != NO_REPLICA || replica.is_reported {
                 return;
             }
+
             // Remember that the owner has been answered, so that further changes for a missing
             // replica do not each get the ack `NO_REPLICA`. A replica is missing if this node has
             // promoted it, because it considered the owner dead.

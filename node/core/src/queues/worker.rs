@@ -128,6 +128,7 @@ impl Workers {
         let Some(tasks) = worker.recall(queue) else {
             return;
         };
+
         // Send the worker's registration now, while it still lists the recalled tasks. The owner
         // would treat unlisted tasks as lost, and mark them as redelivered.
         let registration = worker.registration(key.clone(), is_closed);
@@ -185,10 +186,12 @@ impl Workers {
         if let Some(message) = self.relay.take_message(to) {
             return Some(message);
         }
+
         let key = self.reports.take_changed(to)?;
         // A registration lists the worker's tasks without their redelivery marks, so send the marks
         // separately. They are only queued here, so they arrive after the registration.
         self.send_marks(context, &key, None);
+
         let mut registration = self.registration(key);
         if context.owner_of(&registration.queue) != to {
             // Node `to` no longer owns the queue, so unregister the worker there. A former owner
@@ -221,6 +224,7 @@ impl Workers {
             }
             return;
         };
+
         let mut wakes = false;
         let is_in_doubt = context.mesh.is_apart_from(from) || context.is_succeeded(from, &queue);
         for mut task in tasks {
@@ -232,6 +236,7 @@ impl Workers {
             }
             wakes |= worker.give(from, &queue, task, context.now);
         }
+
         if wakes {
             context.outputs.push_back(Output::Client(client));
         }
@@ -414,6 +419,7 @@ impl Workers {
         let Some(mut worker) = self.clients.remove(&client) else {
             return;
         };
+
         worker.return_held(context, client, |_, _| true);
         self.unmatched.forget_reclaims(client);
         let (queues, why) = worker.crash();

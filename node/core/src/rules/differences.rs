@@ -62,10 +62,12 @@ impl MeshRules {
             min_copies: self.min_copies.get(&rules.version.instance).copied(),
             left: until.map(|it| it.saturating_sub(now)),
         });
+
         let mut members: Vec<Compared<'_>> = members.collect();
         members.sort_by_key(|it| it.name);
         let mut found = of_topics(&members);
         members.retain(|it| it.left.is_none());
+
         let sizes = members.iter().map(|it| (it, size(it.settings.kept_size)));
         found.extend(compare(Subject::Node, "kept-size", sizes));
         let copies = members.iter();
@@ -84,6 +86,7 @@ fn of_topics(members: &[Compared<'_>]) -> Vec<Difference> {
         if found.len() >= MOST_LISTED {
             return;
         }
+
         let subject = Subject::Topics(prefix);
         let are_equal = rules.iter().all(|it| *it == rules[0]);
         let rules = members.iter().zip(rules.iter().copied());
@@ -173,6 +176,7 @@ fn compare<'a>(
     if groups.len() < 2 {
         return None;
     }
+
     let side = |((_, value), members): (Value, Vec<&Compared<'_>>)| SettingValue {
         value,
         absent: members.iter().all(|it| it.left.is_some()),
@@ -207,6 +211,7 @@ fn describe(difference: &Difference) -> String {
         let absent = if side.absent { " (absent)" } else { "" };
         format!("{} at {nodes}{more}{absent}", side.value)
     };
+
     let sides: Vec<String> = difference.values.iter().map(side).collect();
     let subject = match (&difference.prefix, &difference.queue) {
         (Some(prefix), _) => format!(" for the topics \"{prefix}\""),
@@ -217,6 +222,7 @@ fn describe(difference: &Difference) -> String {
         },
         (None, None) => String::new(),
     };
+
     let result = match (&difference.applies, difference.ends_in_seconds) {
         (None, _) => String::new(),
         (Some(value), None) => format!("; {value} applies"),
@@ -224,6 +230,7 @@ fn describe(difference: &Difference) -> String {
             format!("; {value} applies for another {} min", left.div_ceil(60))
         }
     };
+
     let setting = &difference.setting;
     let sides = sides.join(", ");
     format!("{setting} differs{subject}: {sides}{result}")

@@ -88,6 +88,7 @@ impl Former {
             let earliest = earliest.expect("there are too many").0.clone();
             self.lists.remove(&earliest);
         }
+
         let former = self.lists.keys().map(Vec::as_slice);
         let lists = Vec::from_iter([&topics[..]].into_iter().chain(former));
         let mut applied = Vec::new();
@@ -107,6 +108,7 @@ impl Former {
                     ..strongest(prefix, rules)
                 });
             }
+
             applied.push(TopicRule {
                 prefix: prefix.into(),
                 ..rule.cloned().unwrap_or_else(|| TopicRule::new(""))

@@ -63,6 +63,7 @@ impl MeshRules {
         let known = self.others.get(&member.id.0);
         let mut flags = Flags::read(&topics, &positions);
         known.iter().for_each(|it| flags.extend(&it.flags));
+
         let before = known.map_or(&[][..], |it| &it.rules.settings.topics);
         let topics = Vec::from_iter(merge(&[before, &topics]).iter().map(Topic::of));
         let positions = flags.positions(&topics);

@@ -50,6 +50,7 @@ pub(super) fn for_each_prefix<'a>(
                 .push((list, rule));
         }
     }
+
     // Keep a stack of the shorter prefixes with which the current prefix begins, because it
     // inherits their rules. A stack suffices: in sorted order, a prefix directly precedes all that
     // begin with it.

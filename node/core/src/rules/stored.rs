@@ -41,6 +41,7 @@ impl MeshRules {
             rules.absent_ms = it.age_ms;
             (rules, Positions::new())
         });
+
         let keeps = |it: &(MemberRules, _)| it.0.settings.topics.iter().any(|it| it.keep > 0);
         let mut all = Vec::new();
         for stored in members.chain(merged).filter(keeps) {

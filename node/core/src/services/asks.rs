@@ -180,6 +180,7 @@ impl Asks {
         if ask.survey.is_some() {
             return self.end(context, number, Err((code, text)));
         }
+
         let service = ask.service.clone();
         let sent = ask.sent;
         let is_lost = code == Code::WorkerLost;
@@ -189,6 +190,7 @@ impl Asks {
         if (is_lost || attempt > 0) && self.retry(context, number) {
             return;
         }
+
         // If the request was retried, report `worker_lost` instead of the last error. That code
         // tells the client that an earlier attempt may have run.
         let failure = match attempt {
@@ -224,12 +226,14 @@ impl Asks {
         {
             return self.ask(context, ask.client, *otherwise);
         }
+
         match code {
             Some(Code::Timeout) if ask.is_hasty => {
                 self.by_service.count_hasty(&ask.service, context.now)
             }
             _ => self.by_service.count(&ask.service, code, context.now),
         }
+
         context.note(ask.id, Step::Ended(code));
         match outcome {
             outcome if ask.survey.is_some() => self.end_part(context, &ask, outcome),

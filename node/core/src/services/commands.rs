@@ -43,6 +43,7 @@ impl Services {
                 Err(wrong) => context.refuse(client, &wrong),
             }
         }
+
         self.dispatch_local();
     }
 
@@ -119,6 +120,7 @@ impl Services {
             workers.finish_unchanged(context, client, span.topic(head), Err(lost));
             return self.dispatch_local();
         }
+
         let request = context
             .clients
             .get(&client)

@@ -54,6 +54,7 @@ impl Services {
         let context = &mut self.context;
         let workers = &mut self.workers;
         context.now = now;
+
         let has_ids = match socket {
             Socket::ReconnectingRep { has_ids } => has_ids,
             Socket::Router => credit > 1,
@@ -185,6 +186,7 @@ impl Client {
                 break;
             }
         }
+
         if start == range.start {
             envelope.clear();
         }

@@ -134,11 +134,13 @@ impl Open {
         } else if !self.fruitless.contains(&page.0) {
             self.fruitless.push(page.0);
         }
+
         self.count += found.len() as u64;
         if self.is_paged() {
             self.page_bytes += found.iter().map(Bytes::len).sum::<usize>();
             return self.page.extend(found);
         }
+
         let mut head = self.reply.envelope();
         head.push(b"$zmesh.value".into());
         for message in found {
@@ -161,11 +163,13 @@ impl Open {
             context.push(self.client, &head, &last_frame(count.as_bytes()));
             return;
         }
+
         let mut next = match self.reading.reader.pending.is_empty() {
             true => Vec::new(),
             false => self.reading.reader.pending.to_bytes(),
         };
         next.extend(self.reading.is_partial.then_some(PARTIAL));
+
         let mut head = self.reply.envelope();
         head.extend([b"$zmesh.values", &next[..]].map(Cow::Borrowed));
         context.push(self.client, &head, &page_body(&count, &self.page));
@@ -198,11 +202,13 @@ impl Gets {
         if let Some((code, text)) = self.refusal(client, &get) {
             return context.write_error(client, &get.reply, code, text, "");
         }
+
         let is_doubted = self.doubted.contains(&get.prefix);
         if is_doubted {
             get.partitions = PartitionSet::from_iter([PartitionId::of_topic(&get.prefix)]);
             get.is_exact = true;
         }
+
         if let Some(client) = context.clients.get_mut(&client) {
             client.begin(&get.reply.address, None);
         }
@@ -258,10 +264,12 @@ impl Gets {
             open.until = context.now + GET_TIMEOUT;
             return;
         }
+
         self.lacks_room |= !has_room;
         if open.is_full() || !has_room {
             return;
         }
+
         let all = context.mesh.live().iter().copied().chain([context.me]);
         let owner = open.reading.first_owner(&context.mesh);
         let nodes = all.filter(|it| owner.is_none_or(|owner| owner == *it));
@@ -332,11 +340,13 @@ impl Gets {
             open.reading.is_partial = true;
             return;
         }
+
         let mut doubted = self.owners.foreign(&context.mesh, from, page);
         doubted.extend(stale.iter());
         let before = open.page_bytes;
         open.take(context, (from, page), &doubted);
         self.collected_bytes += open.page_bytes - before;
+
         let is_full = open.is_full() && !open.reading.reader.is_waiting();
         match is_full || open.reading.reader.pending.is_empty() {
             true => self.end(context, at).finish(context),
@@ -390,10 +400,12 @@ impl Gets {
         if self.next_tick.is_none_or(|at| at > context.now) {
             return;
         }
+
         self.turns.expire(context.now);
         for at in 0..self.open.len() {
             self.advance(context, at);
         }
+
         for at in (0..self.open.len()).rev() {
             let has_room = self.has_room(context, at);
             let open = &mut self.open[at];
@@ -403,6 +415,7 @@ impl Gets {
             if self.turns.answering(context.now).any(awaits) {
                 open.until = context.now + GET_TIMEOUT;
             }
+
             let is_late = open.until <= context.now;
             if open.is_full() || (is_late || !has_room) && !open.page.is_empty() {
                 // Send the REQ socket the values that are collected so far, even after a timeout.
@@ -411,10 +424,12 @@ impl Gets {
                 self.end(context, at).finish(context);
                 continue;
             }
+
             if is_late {
                 self.fail(context, at, if has_room { LATE } else { NO_ROOM });
             }
         }
+
         let is_open = !self.open.is_empty();
         self.next_tick = is_open.then_some(context.now + READ_TICK);
     }

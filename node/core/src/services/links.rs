@@ -66,6 +66,7 @@ impl Links {
             invariant("only waiting messages take room on a link", || {
                 link.waiting.is_empty() == (link.bytes == 0)
             });
+
             let waited = now.saturating_sub(since);
             match &mut message {
                 Message::Ask { patience, .. }
@@ -88,6 +89,7 @@ impl Links {
                 }
                 _ => {}
             }
+
             return Some(message);
         }
     }

@@ -151,6 +151,7 @@ impl Majordomo {
                     // the MDP/0.2 reference implementation reads heartbeats only while it is idle.
                     send_heartbeat(context, client, format);
                 }
+
                 let id = RequestId::parse(&id);
                 // Send the reply to the requester, who may still wait for it. Do so even if another
                 // node gave the worker the request, or this node has sent the worker DISCONNECT.
@@ -161,6 +162,7 @@ impl Majordomo {
                     (Some(id), false) => drop(workers.send(context, client, id, answer, false)),
                     (None, _) => {}
                 }
+
                 let stays = match is_ready {
                     true => !workers.is_retiring || workers.in_flight_of(client) > 0,
                     false => !context.mesh.live().is_empty(),
@@ -253,6 +255,7 @@ impl Majordomo {
                 note_heartbeat(context, client);
                 context.notify_siblings(client, |worker| Relayed::Heartbeat { worker });
             }
+
             let Some(worker) = ready_worker(context, client) else {
                 continue;
             };
@@ -263,10 +266,12 @@ impl Majordomo {
                 // worker's messages yet.
                 worker.received_at = now;
             }
+
             if now >= worker.received_at + MAJORDOMO_TIMEOUT {
                 self.dismiss(context, workers, client, format);
                 continue;
             }
+
             let is_due = now >= worker.sent_at + interval;
             let sent_at = if is_due { now } else { worker.sent_at };
             worker.due = (sent_at + interval).min(worker.received_at + MAJORDOMO_TIMEOUT);

@@ -163,6 +163,7 @@ impl Pools {
         else {
             return;
         };
+
         let owner = context.cached_owner_of(management::subject(&service, &body));
         let pool = self.pools.get_mut(&service);
         // If another node owns the service, forward the request there, but never a second time.
@@ -176,6 +177,7 @@ impl Pools {
         if command::is_management(&service) {
             return self.answer_management(context, id, &service, &body);
         }
+
         let until = context.now + patience.0;
         let request = Queued {
             id,
@@ -192,6 +194,7 @@ impl Pools {
             let text = format!("{most} requests of this service are in flight: ask later");
             return context.fail(id, Code::Busy, text);
         }
+
         let takes = |node| !context.is_full(node);
         let picked = pool.workers.pick(Instance(id.requester), takes);
         match picked.filter(|_| !passed_on && pool.queue.is_empty()) {
@@ -203,6 +206,7 @@ impl Pools {
             // Requests that skip the owner would take the free workers away from waiting requests.
             None => pool.granted.revoke(context, &service),
         }
+
         match picked {
             Some(worker) => self.give(context, worker, service, request),
             None => self.wait_for_worker(context, service, request),
@@ -244,12 +248,14 @@ impl Pools {
         if !self.admit(context, request.id) {
             return;
         }
+
         context.note(request.id, Step::Waits);
         self.waiting += 1;
         self.next_tick.get_or_insert(now + OWNER_TICK);
         let body = compact(&request.body).into();
         let request = Queued { body, ..request };
         self.bytes += request.cost();
+
         let pool = self.pools.entry(service).or_default();
         if !is_owner && pool.workers.is_empty() {
             pool.deserted.get_or_insert(now);
@@ -265,6 +271,7 @@ impl Pools {
             margin,
             body,
         } = request;
+
         let (node, client) = worker;
         context.note(id, Step::Given(node));
         let placed = Message::Placed {
@@ -282,6 +289,7 @@ impl Pools {
             }
             return context.fail_busy(id);
         }
+
         let worker = client;
         let patience = Patience(until.saturating_sub(context.now));
         let margin = context.withdrawn.margin_of(id, margin);
@@ -343,6 +351,7 @@ impl Pools {
             }
             return self.serve_waiting(context, &service);
         }
+
         if let Some(pool) = self.pools.get_mut(&service)
             && pool.workers.remove((node, worker))
         {
@@ -352,6 +361,7 @@ impl Pools {
                 self.next_tick.get_or_insert(context.now + OWNER_TICK);
             }
         }
+
         self.tidy(context, &service);
     }
 
@@ -453,6 +463,7 @@ impl Pools {
                 fail_without_worker(context, request.id, service);
             }
         }
+
         if let Some(pool) = self.pools.get_mut(service)
             && !pool.may_be_back(now)
         {

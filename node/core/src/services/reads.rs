@@ -72,6 +72,7 @@ impl Read {
         };
         let id = frame(1, MAX_NAME_BYTES);
         reply.form = id.clone().map_or(Form::Plain, Form::Named);
+
         let text = match (
             id,
             frame(2, MAX_PREFIX_BYTES),
@@ -175,6 +176,7 @@ impl Reads {
         if let Some((code, text)) = self.refusal(context, rules, client, &read.topic) {
             return read.fail(context, client, code, text);
         }
+
         self.next_tick.get_or_insert(context.now + READ_TICK);
         let open = Open {
             client,
@@ -257,6 +259,7 @@ impl Reads {
                 .outputs
                 .push_back(Output::Inner(Inner::Read(owner, Box::new(read))));
         }
+
         self.open.insert(Open { step, ..open });
     }
 
@@ -265,6 +268,7 @@ impl Reads {
         let Some(mut open) = self.open.remove(number) else {
             return;
         };
+
         let step = open.step;
         let is_large = found == Found::Large;
         open.is_large = is_large;
@@ -280,6 +284,7 @@ impl Reads {
                 ..open
             }),
         }
+
         if is_large || matches!(step, Step::Page(_)) {
             self.give_turns(context);
         }
@@ -369,6 +374,7 @@ impl Reads {
         if self.next_tick.is_none_or(|at| at > now) {
             return;
         }
+
         for open in self.open.remove_where(|it| it.since + READ_TIMEOUT <= now) {
             let text = match open.step {
                 Step::Room(_) => "earlier answers were not read for 9 s: read them, and ask again",
@@ -379,6 +385,7 @@ impl Reads {
             };
             open.read.fail(context, open.client, Code::Timeout, text);
         }
+
         self.make_room(context);
         self.reroute(context, None);
         let is_busy = self.open.len() > 0 || self.pages.bytes() > 0;

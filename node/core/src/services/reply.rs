@@ -157,6 +157,7 @@ impl Context {
         if reply.is_patient() {
             return;
         }
+
         let text = match &reply.form {
             Form::Named(_) if !id.is_empty() => format!("{text} (request {id})"),
             _ => text.into(),
@@ -169,6 +170,7 @@ impl Context {
                 (reply.head(true), id.as_bytes())
             }
         };
+
         let error = [b"$zmesh.error", code.name().as_bytes(), text.as_bytes()];
         frames.extend(error.map(Cow::Borrowed));
         self.write(client, &frames, &last_frame(id));

@@ -148,6 +148,7 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
         let is_numbered = sender == Sender::Req && may_be_numbered;
         return read(chunk, &content, address, is_numbered, sender);
     }
+
     // If the first frame is four printable bytes, parse the message both as a REQ socket's and as a
     // DEALER socket's, because the proxy hides the socket's type. In `["time", "", "x"]`, `time`
     // can be a REQ socket's request number, or the service that a DEALER socket calls.
@@ -157,6 +158,7 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
     if !is_numbered || !is_text {
         return read(is_numbered);
     }
+
     match (read(false), read(true)) {
         (Ok(Verb::Request(request)), Ok(Verb::Request(otherwise))) => Ok(Verb::Request(Request {
             otherwise: Some(Box::new(otherwise)),
@@ -239,6 +241,7 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wron
         );
         return Err(Wrong { reply, text });
     }
+
     match &first[..] {
         b"$zmesh.timeout" | b"$zmesh.withdraw" | b"$zmesh.expired" => giving_up(message, reply),
         b"$zmesh.storage" => StorageQuery::parse(message, reply).map(Verb::Storage),
@@ -341,6 +344,7 @@ fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<V
             WorkerCommand::read(version, message),
         ));
     }
+
     // Find the frame with the service's name. In MDP/0.2 it comes one frame later, behind a command
     // frame.
     let at = match version {
@@ -354,6 +358,7 @@ fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<V
         is_packed,
         service: service.clone(),
     });
+
     let command = message.get(1).unwrap_or_default();
     if version == Version::V2 && command[..] != [1] {
         let text = "a request of MDP/0.2 is [MDPC02, 0x01, service, body…]".into();

@@ -245,6 +245,7 @@ impl Workers {
         if self.leaving.holds_back(client, &service, credit) {
             return;
         }
+
         self.release_late(context, client, &service);
         let worker = self.workers.entry(client).or_default();
         let before = worker.services.get(&service).map(|it| it.credit);
@@ -252,6 +253,7 @@ impl Workers {
             let text = format!("a worker has at most {MAX_SERVICES} services");
             return context.refuse(client, &Wrong::plain(text));
         }
+
         let entry = worker.services.entry(service.clone());
         let served = entry.or_insert_with(|| {
             self.pools.insert(&service, client);
@@ -268,6 +270,7 @@ impl Workers {
             }
         });
         served.credit = credit;
+
         if before != Some(credit) && !self.is_retiring {
             let registration = served.registration(client, &service);
             // Drop the unsent report of this worker's freed credit. The registration includes that
@@ -324,6 +327,7 @@ impl Workers {
         else {
             return;
         };
+
         let request = Queued::new(id, caller, context.now + patience.0, margin, body);
         let work = Work {
             owner: from,
@@ -363,6 +367,7 @@ impl Workers {
         let Some(served) = worker.services.get_mut(service) else {
             return;
         };
+
         while served.in_flight < served.credit
             && let Some(request) = served.queue.pop_front()
         {
@@ -384,6 +389,7 @@ impl Workers {
                 served.queue.push_front(request);
                 break;
             };
+
             if context
                 .clients
                 .get(&connection)
@@ -392,6 +398,7 @@ impl Workers {
                 self.next_check
                     .get_or_insert(context.now + ROUTER_CHECK_EVERY);
             }
+
             served.in_flight += 1;
             let in_flight = InFlight {
                 service: service.clone(),
@@ -404,6 +411,7 @@ impl Workers {
             context.note(id, Step::Handed(connection));
             write_request(context, connection, &request);
         }
+
         self.pools.note_load(service, client, served);
     }
 

@@ -154,6 +154,7 @@ impl ClientRule {
         if self.allows(Right::Subscribe, asked) || ALWAYS_ALLOWED.contains(&asked) {
             return vec![asked.to_vec()];
         }
+
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
         let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
         let narrower = narrower.filter(|it| !is_reserved(it) || !asked.is_empty());
@@ -165,6 +166,7 @@ impl ClientRule {
             narrower.push(DENIED_TOPIC.to_vec());
         }
         narrower.sort_unstable();
+
         // Drop each prefix that a shorter one covers. In sorted order, the shorter one comes first.
         narrower.dedup_by(|later, earlier| later.starts_with(earlier));
         narrower

@@ -140,6 +140,7 @@ impl<R> RuleSet<R> {
             };
             rules.insert(text.as_bytes().into(), rule);
         }
+
         set.lengths = set.prefixes.keys().map(|it| it.len()).collect();
         set
     }

@@ -60,6 +60,7 @@ impl BackupPage {
         };
         let mut rows = Rows::default();
         rows.header.clocks = Clocks::new(wall.unwrap_or_else(|| values.wall(now)));
+
         let next = match cursor {
             Cursor::Tasks(after) => {
                 let next = queues.read_backup(&after, PAGE_BYTES, &mut rows, now);
@@ -70,6 +71,7 @@ impl BackupPage {
                 next.map(|name| Cursor::Topics(Some(name)))
             }
         };
+
         let next = next.map(|it| postcard::to_vec(&it).expect("its lengths are known"));
         Ok(Self { rows, next })
     }

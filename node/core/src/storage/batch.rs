@@ -77,11 +77,13 @@ impl Batch {
                 part.finished = std::mem::take(&mut queue.finished);
                 part.replaces_finished = std::mem::take(&mut queue.replaces_finished);
             }
+
             let erased = queue
                 .tasks
                 .extract_if(.., |it| it.1.is_none() && !waiting.contains(&it.0));
             let mut erased = Vec::from_iter(erased.map(|it| it.0));
             erased.sort_unstable();
+
             for run in erased.chunk_by(|a, b| b.1 % RUN != 0 && *a == (b.0, b.1 - 1)) {
                 let part = parts
                     .at_next_place()
@@ -91,6 +93,7 @@ impl Batch {
                 part.tasks.extend(run.iter().map(|id| (*id, None)));
             }
         }
+
         self.rows.queues.retain(|_, it| !it.tasks.is_empty());
         // Put a partition's changes among the erasures only if none of them needs space, and never
         // split them. They include the highest sequence number of each origin, so writing only some

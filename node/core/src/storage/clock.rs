@@ -125,6 +125,7 @@ impl Clock {
         let own = self.at_opening(millis(wall), now);
         let mut walls = Vec::from_iter(self.walls.values().copied());
         walls.sort_unstable();
+
         let others = walls.get(walls.len() / 2).copied().unwrap_or(own);
         let since = |wall: u64| wall.saturating_sub(self.stored_wall);
         let agreed_ms = match self.stored_wall {
@@ -142,6 +143,7 @@ impl Clock {
             false => ran.max(agreed_ms),
         };
         self.opened.elapsed = self.opened.elapsed.saturating_add(down);
+
         // Advance the wall-clock time for the disk by the downtime, so that the next start does not
         // count the same downtime again. This is needless if a peer has confirmed this node's wall
         // clock, because that has already updated the time.

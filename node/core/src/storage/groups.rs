@@ -97,12 +97,14 @@ impl Groups {
         let acked = router.unheard().stored();
         self.is_changed |= acked != self.acked_while_cut_off;
         self.acked_while_cut_off = acked;
+
         let has_hidden_group = router.unheard().has_hidden_group();
         self.is_changed |= has_hidden_group != self.has_hidden_group;
         self.has_hidden_group = has_hidden_group;
         let Some(mut names) = router.changed_groups(&mut self.version) else {
             return;
         };
+
         if is_leaving {
             // While this node drains, add new groups to the stored list, but remove none. A group
             // whose clients have disconnected may get them back when this node restarts.

@@ -213,6 +213,7 @@ impl Horizon {
         if self.times(now).0.saturating_sub(written_ms) <= millis(NEVER_STALE_WITHIN) {
             return None;
         }
+
         stale.header.clocks = rows.header.clocks;
         for (name, queue) in &mut rows.queues {
             if !queue.tasks.is_empty() && self.of(Scope::of_queue(name)) > written_ms {
@@ -220,6 +221,7 @@ impl Horizon {
                 stale.queues.entry(name.clone()).or_default().tasks = tasks;
             }
         }
+
         let partitions = std::mem::take(&mut rows.partitions).into_iter();
         (stale.partitions, rows.partitions) = partitions.partition(|(partition, it)| {
             !it.topics.is_empty() && self.of(Scope::of_partition(*partition)) > written_ms

@@ -41,6 +41,7 @@ impl Members {
             // have survived.
             remembered.values_mut().for_each(|at| *at = clocks.running);
         }
+
         let disks = stored.extension.iter().flat_map(|it| &it.disks);
         Self {
             remembered,

@@ -51,6 +51,7 @@ impl Recent {
             self.ids -= count;
             batch.recent_from = Some(number + 1);
         }
+
         invariant("recent ids are counted only for listed rows", || {
             !self.rows.is_empty() || self.ids == 0
         });

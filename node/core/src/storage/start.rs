@@ -142,6 +142,7 @@ impl Start {
         let missing = Vec::from_iter(missing.cloned());
         let is_heard = |it: &Instance| self.heard.contains_key(it);
         let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));
+
         // A peer that gossip has yet to list may show that the mesh has kept running.
         let is_unsure = is_reboot && absences.has_unlisted_peer(mesh);
         let has_met = awaited.all(is_heard) && (is_running || missing.is_empty()) && !is_unsure;
@@ -204,6 +205,7 @@ impl Start {
             self.check_at = None;
             return false;
         }
+
         let mut merged = self.sort_some_ids();
         while merged < STEP {
             if let Some((queue, mut rows)) = self.rows.queues.pop_first() {
@@ -225,6 +227,7 @@ impl Start {
                 break;
             }
         }
+
         self.check_at = Some(now);
         self.rows.queues.is_empty() && self.rows.partitions.is_empty()
     }

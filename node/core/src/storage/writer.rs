@@ -253,6 +253,7 @@ impl Storage {
             clocks.running >= self.written.running && clocks.elapsed >= self.written.elapsed
         });
         self.written = clocks;
+
         let (mesh_ms, forgotten_ms) = horizon.times(now);
         let full_at_bytes = self.shortage.as_ref().map(Shortage::full_at_bytes);
         rows.header = Header {
@@ -284,6 +285,7 @@ impl Storage {
             rows.header.sequence >= self.sequence
         });
         self.sequence = rows.header.sequence;
+
         let is_replicated = match mesh.live().iter().any(|it| mesh.has_disk(*it)) {
             true => Some(true),
             false if rows.header.members.is_empty() || rows.has_new_data() => Some(false),
@@ -407,6 +409,7 @@ impl Storage {
         if !self.is_leaving {
             self.end_wait(context, patterns, horizon, absences);
         }
+
         let clocks = self
             .clock
             .read(patterns.values.wall(context.now), context.now);
@@ -423,6 +426,7 @@ impl Storage {
             patterns.values.note_restored();
             self.phase = Phase::Idle;
         }
+
         if self.members.note_disks(&context.mesh) || was_set(self.written, clocks) {
             self.header_at = context.now;
         }
@@ -446,11 +450,13 @@ impl Storage {
         let Some(meeting) = start.end_wait(&context.mesh, &self.members, absences, now) else {
             return;
         };
+
         let time = horizon.clock(now);
         let wall = patterns.values.wall(now);
         self.clock
             .resume(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);
+
         // If stored rows were set aside as too old, clear the list of members whose acked data is
         // known to be on other disks, too. Those rows may have been the replicas of that data.
         absences.retain_vouched(|_| self.stale.is_none());
@@ -464,6 +470,7 @@ impl Storage {
             absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
             self.groups.restore(&mut patterns.router, now);
         }
+
         // Let consumer groups keep their stored messages although their clients have not
         // reconnected yet. Do so even if a peer is already running, because that peer may have
         // started without data and not know the groups.

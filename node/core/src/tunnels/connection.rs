@@ -182,6 +182,7 @@ impl Connection {
             (self.unwritten == 0) == (self.slices.is_empty() && self.tail.is_empty())
         });
         self.target = (self.target + bytes).min(share.clamp(FIRST_CREDIT_BYTES, MAX_CREDIT_BYTES));
+
         let credit = self
             .target
             .saturating_sub(self.unwritten + self.peer_credit);

@@ -74,6 +74,7 @@ impl Window {
                 _ => other_bytes += body_bytes(message),
             }
         }
+
         self.share_bytes = (other_bytes / SHARE_DIVISOR).min(MAX_BYTES);
         // Grow the window only if half of it is in use. With less traffic, fast acks do not show
         // that the link can carry more.
@@ -93,6 +94,7 @@ impl Window {
                 self.bytes = (self.bytes + bytes / 2).min(MAX_BYTES);
             }
         }
+
         invariant("only unacked messages use the window of tunnels", || {
             !self.unacked.is_empty() || self.unacked_bytes == 0
         });

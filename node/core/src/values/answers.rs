@@ -89,6 +89,7 @@ impl Answers {
         if let Some(answer) = self.open.get_mut(&from).filter(|it| it.term == term) {
             return answer.repeat(context, from);
         }
+
         let mut answer = Answer {
             term,
             ..Answer::default()
@@ -104,6 +105,7 @@ impl Answers {
                 answer.pending.insert(partition);
             }
         }
+
         answer.granted = Some(claimed.without(&answer.refused).without(&answer.pending));
         self.open.insert(from, answer);
     }

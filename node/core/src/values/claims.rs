@@ -118,6 +118,7 @@ impl Claims {
         for earlier in self.unanswered.values_mut() {
             earlier.subtract(&partitions);
         }
+
         let awaited = || Awaited {
             partitions: partitions.clone(),
             ..Awaited::default()
@@ -270,6 +271,7 @@ impl Claims {
             }
             blank.subtract(&unknown);
         }
+
         // Keep the read waiting for partitions whose claim a peer has not answered in time. That
         // peer may have matching topics, and the warning about missing data may not be in effect
         // yet.

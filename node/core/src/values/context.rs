@@ -71,15 +71,18 @@ impl Context {
         if is_same {
             return false;
         }
+
         self.messages
             .retain(|node, _| self.mesh.live().contains(node));
         self.urgent
             .retain(|node, _| self.mesh.live().contains(node));
         self.transfers.retain(|node| live.contains(&node));
+
         let is_old = |since: &Time| self.now.saturating_sub(*since) >= 2 * NODE_FORGOTTEN_AFTER;
         self.gone
             .retain(|node, since| !self.mesh.live().contains(node) && !is_old(since));
         (self.mine, self.orphaned) = Default::default();
+
         let members = mesh.ring().members();
         let gone = BTreeSet::from_iter(members.filter(|it| !self.mesh.live().contains(it)));
         for partition in PartitionSet::all().iter() {

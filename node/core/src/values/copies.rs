@@ -114,6 +114,7 @@ impl Copies {
         let Some(log) = self.logs.get_mut(&partition) else {
             return term;
         };
+
         log.owner = None;
         log.is_replica = false;
         log.is_of_owner = false;
@@ -123,6 +124,7 @@ impl Copies {
         if !log.unfinished.is_empty() {
             self.ownership.withhold(partition);
         }
+
         // Make the subscribers' nodes read this partition's values again. They may have missed
         // messages while it had two owners, and may not notice the change of owners themselves.
         self.ownership.note_merged(partition);
@@ -234,6 +236,7 @@ impl Copies {
         let is_replicated = log.replica.is_none_or(|it| it.is_complete);
         assert!(is_replicated, "the replica has the copy before the records");
         invariant("an owned log is no replica", || !log.is_replica);
+
         let stored = log.stored;
         for entry in log.take_unpublished(number) {
             let record = &entry.logged.record;
@@ -241,10 +244,12 @@ impl Copies {
                 entry.skip();
                 continue;
             }
+
             if entry.logged.first > stored {
                 self.own_records += u64::from(record.origin == context.me);
                 is_behind |= !self.values.store(record, entry.stamp, context.now);
             }
+
             let mut header = record.header;
             let mut stamp = entry.stamp;
             match self.values.first_attempt(record) {
@@ -260,6 +265,7 @@ impl Copies {
                 }
                 None => header.set_resent(false),
             }
+
             context.output(Inner::SendToSubscribers {
                 origin: record.origin,
                 header,
@@ -267,6 +273,7 @@ impl Copies {
                 stamp,
             });
         }
+
         if let Some(term) = self
             .ownership
             .term(partition)
@@ -275,6 +282,7 @@ impl Copies {
             let version = Version::new(context.me, term, log.stored);
             self.values.note_version(partition, version);
         }
+
         log.drop_finished();
         is_behind
     }
@@ -326,6 +334,7 @@ impl Copies {
             log.is_replica_of(from) && logged.is_sound() && logged.first == log.last + 1
         });
         let Some(log) = log else { return false };
+
         invariant(
             "only a node that is not the owner appends as a replica",
             || !self.ownership.owned().contains(partition) && log.replica.is_none(),
@@ -333,6 +342,7 @@ impl Copies {
         self.values.store(&logged.record, stamped.stamp, now);
         log.append(stamped);
         log.note_stored();
+
         let version = Version::new(from, log.term, log.last);
         self.values.note_version(partition, version);
         self.busy.insert(partition);
@@ -387,6 +397,7 @@ impl Copies {
             stored: log.stored,
             last_records: log.last_records(),
         };
+
         let values = &self.values;
         let (contents, basis, compared) = match scope {
             Scope::All => (values.export(partition, now), None, 0),
@@ -404,6 +415,7 @@ impl Copies {
                 )
             }
         };
+
         let all = Part {
             partition,
             index: 0,
@@ -431,6 +443,7 @@ impl Copies {
         if !takes_log && !whole.is_replica {
             return self.values.merge(partition, whole.contents, now);
         }
+
         let End {
             term, last, stored, ..
         } = whole.end;
@@ -444,6 +457,7 @@ impl Copies {
                 self.values.store(&logged.record, *stamp, now);
             }
         }
+
         if let Some(version) = version {
             self.values.note_version(partition, version);
         }
@@ -457,6 +471,7 @@ impl Copies {
             *self.logs.get_or_default(partition) = log;
             self.busy.insert(partition);
         }
+
         is_changed
     }
 

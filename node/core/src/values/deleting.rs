@@ -49,6 +49,7 @@ impl Deletions {
         if self.unacked.len() > MAX_DELETIONS {
             self.unacked.pop_first();
         }
+
         let publisher = me.0.to_le_bytes();
         for (index, topic) in (0_u64..).zip(topics) {
             let id = Bytes::from([number, index].map(u64::to_le_bytes).concat());
@@ -59,6 +60,7 @@ impl Deletions {
             let key = message_key(&publisher, &id);
             router.handle_acked_publish(sessions, NOBODY, id, key, (&first, &rest), now);
         }
+
         Deletion(number)
     }
 

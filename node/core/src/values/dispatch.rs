@@ -144,6 +144,7 @@ impl LastValues {
         }
         self.incoming.add(from, basis, piece, now);
         let Some(end) = end else { return };
+
         let whole = self.incoming.finish(from, partition, end, offer, now);
         let is_delta = whole.as_ref().is_some_and(|it| it.basis.is_some());
         let whole = whole.filter(|it| self.has_basis(it));
@@ -158,6 +159,7 @@ impl LastValues {
                 },
             );
         }
+
         if let Some(whole) = whole {
             self.handle_copy(whole, offer);
         } else if offer.is_none() {
@@ -188,6 +190,7 @@ impl LastValues {
         let offers = &mut self.offers;
         let partition = whole.partition;
         self.claims.note_term(whole.end.term);
+
         let is_claimed = self.claims.contains(partition);
         let wanted = offer.filter(|_| context.mine.contains(partition));
         let is_skipped = self

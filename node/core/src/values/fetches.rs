@@ -111,6 +111,7 @@ impl Fetches {
             .values()
             .partitions_with(&fetch.prefix, &fetch.partitions);
         self.budget.spend(work);
+
         let mut wanted = readable(context, copies, claims, &fetch, &found);
         let may_get_others = context.may_get(&fetch.partitions.without(&wanted));
         let is_get = fetch.id.kind() == FetchKind::Get;
@@ -124,6 +125,7 @@ impl Fetches {
         if waits && self.waiting.len() < MOST_WAITING {
             return self.waiting.push((from, fetch));
         }
+
         // Warn a get or a watcher's snapshot if values may be missing. An ordinary subscriber needs
         // no warning, because it gets the missing values later.
         let is_snapshot = fetch.id.kind() == FetchKind::Snapshot;
@@ -133,6 +135,7 @@ impl Fetches {
             let warning = Box::new(Page::warning(context.me, fetch.id));
             context.output(Inner::Page(from, warning));
         }
+
         if is_unsure {
             wanted = PartitionSet::default();
         }
@@ -165,6 +168,7 @@ fn readable(
     if moving.is_empty() || fetch.id.kind() == FetchKind::Refresh {
         return readable;
     }
+
     let needed = moving.and(found);
     if needed.len() <= MOST_HURRIED {
         claims.hurry(context, needed.without(&owned).iter());
@@ -172,10 +176,12 @@ fn readable(
             hurry_replica(context, copies.log(partition), partition);
         }
     }
+
     if fetch.partitions.len() == 1 && owned.is_empty() {
         claims.hurry(context, moving.iter());
         return readable;
     }
+
     let blank = moving.without(found).without(ownership.lacking());
     readable.unite(&blank.and(&owned));
     readable.unite(&claims.search(context, &fetch.prefix, &blank));

@@ -189,6 +189,7 @@ impl Log {
                 false => Added::Finished(latest.receivers),
             };
         }
+
         if key_of(&record).is_some_and(|(key, _)| !self.unstored_keys.insert(key)) {
             record.header.set_resent(true);
         }
@@ -339,6 +340,7 @@ impl Log {
         let found = behind.map(|at| start + at);
         let found = found.or_else(|| self.unfinished.iter().take(start).position(is_it));
         let Some(at) = found else { return false };
+
         let entry = self.unfinished.get_mut(at).expect("it was found");
         let is_plain = !is_acked(&entry.logged.record);
         entry.progress = to;

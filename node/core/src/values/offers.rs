@@ -260,10 +260,12 @@ impl Offers {
         if due.is_empty() {
             return;
         }
+
         let mut busy = context.awaiting_copies();
         let mut repeated = BTreeSet::new();
         let patient = self.retries.iter().filter(|(_, (at, _))| now < *at);
         busy.extend(patient.map(|it| *it.0));
+
         for partition in due {
             let log = copies.log(partition);
             let log = log.filter(|_| !copies.owns(partition));
@@ -273,6 +275,7 @@ impl Offers {
                 self.due.remove(&partition);
                 continue;
             };
+
             let cover = self.covered.get(&partition);
             let cover = cover.filter(|it| it.node == node);
             let is_covered = cover.is_some_and(|it| it.offer.is_none());
@@ -282,6 +285,7 @@ impl Offers {
             if self.spare.contains(&partition) {
                 continue;
             }
+
             if is_covered && log.is_replica_of(node) {
                 self.due.remove(&partition);
             } else if !(may_be_next || is_repeat && busy.contains(&node)) {
@@ -289,6 +293,7 @@ impl Offers {
                 repeated.extend(is_repeat.then_some(node));
             }
         }
+
         for node in repeated {
             let (at, wait) = self.retries.entry(node).or_insert((now, OFFER_RETRY_AFTER));
             *at = now + *wait;
@@ -323,10 +328,12 @@ impl Offers {
             let Some((cover, log)) = cover.zip(copies.log(partition)) else {
                 continue;
             };
+
             assert!(!copies.owns(partition), "an owner has no offer");
             cover.offer = None;
             self.retries
                 .insert(from, (context.now + OFFER_RETRY_AFTER, OFFER_RETRY_AFTER));
+
             if receipt.is_replica {
                 if !log.is_replica_of(from) {
                     context.send(from, Message::Incomplete(partition));

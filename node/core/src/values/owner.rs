@@ -210,6 +210,7 @@ impl Owner {
             receivers,
         };
         let is_plain = copies.finish(partition, finished, mark);
+
         // Ack the record to its origin if this mesh delays acks for disks or `min-copies`. In other
         // meshes, the router has already sent the ack.
         if context.mesh.defers_acks() {
@@ -236,12 +237,14 @@ impl Owner {
             self.replication.dismiss(before.node, partition);
         }
         invariant("a replica is at another node", || node != Some(context.me));
+
         let replica = node.map(|it| self.replication.begin_copy(context, replicas, it));
         let last = copies.set_replica(partition, replica);
         let Some(node) = node else {
             self.confirm_offers(context, copies, partition);
             return self.publish(context, copies, partition, last);
         };
+
         context.transfers.add(node, Purpose::Replica(partition));
         let has_records = copies
             .log(partition)
@@ -271,6 +274,7 @@ impl Owner {
         else {
             return self.replicate(context, copies, replicas, partition);
         };
+
         let replica = self.replication.begin_copy(context, replicas, node);
         copies.set_replica(partition, Some(replica));
         let mut copy = copies.snapshot(partition, None, Scope::Topics(names), context.now);
@@ -400,6 +404,7 @@ impl Owner {
         if !is_owned && !context.mine.contains(partition) {
             return;
         }
+
         // Plan a confirmation of the copy only if its sender does not count as dead. A dead sender
         // gets none and keeps resending, and each resend would cause another copy to the replica.
         let needs_receipt = context.mesh.is_awaited(from);
@@ -411,6 +416,7 @@ impl Owner {
         if !is_owned {
             return;
         }
+
         let replica = copies.replica(partition);
         if is_changed || is_first {
             copies.note_merged(partition, is_changed);

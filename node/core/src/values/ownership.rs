@@ -174,6 +174,7 @@ impl Ownership {
         invariant("only owned partitions are withheld or unannounced", || {
             self.withheld.is_subset(&self.owned) && self.unannounced.is_subset(&self.owned)
         });
+
         let mut others = self.owned.clone();
         others.subtract(&context.mine);
         let mut owners: BTreeMap<Instance, Vec<(PartitionId, Term)>> = BTreeMap::new();
@@ -183,6 +184,7 @@ impl Ownership {
                 owners.entry(owner).or_default().push((partition, term));
             }
         }
+
         for (owner, partitions) in &owners {
             let step = match self.reminders.get(owner) == Some(partitions) {
                 true => partitions.len().div_ceil(SAMPLE),
@@ -191,6 +193,7 @@ impl Ownership {
             let named = partitions.iter().copied().step_by(step).collect();
             context.send(*owner, Message::Superseded(named));
         }
+
         owners.retain(|node, _| context.mesh.live().contains(node));
         self.reminders = owners;
     }

@@ -154,6 +154,7 @@ pub(super) fn read(
             read.push((name, messages));
         }
     }
+
     (read, None)
 }
 
@@ -176,6 +177,7 @@ pub(super) fn read_page(
         has_deletions: fetch.id.kind() == FetchKind::Refresh || !is_get && !is_complete,
         ..Builder::default()
     };
+
     let mut unread = match fetch.id.kind() == FetchKind::Refresh {
         // A refresh looks for values that subscribers have missed, and needs the origins' sequence
         // numbers in every partition. So also visit partitions without a matching topic.
@@ -194,6 +196,7 @@ pub(super) fn read_page(
         read_partition(context, copies, &mut builder, partition, &names, fetch);
         unread.remove(partition);
     }
+
     let work = builder.topics.max(builder.heard.len() / 4) + builder.body.copied.len() / 1024;
     let page = Page {
         id: fetch.id,
@@ -239,6 +242,7 @@ fn read_partition(
         }
         is_pruned |= last.is_none() && name.starts_with(&fetch.prefix);
     }
+
     if is_refresh && is_pruned {
         builder.pruned.push(partition);
     }
@@ -252,6 +256,7 @@ fn read_partition(
             length: (builder.body.len() - start) as u32,
         });
     }
+
     // Add each origin's highest stored sequence number to the page, even if all matching topics are
     // deleted or expired. The reader needs it to skip old messages that the next owner publishes
     // again.

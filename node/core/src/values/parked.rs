@@ -73,12 +73,14 @@ impl Parked {
         {
             return;
         }
+
         let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();
         for partition in self.partitions.iter() {
             if let Some(owner) = context.heir_of(partition) {
                 owners.entry(owner).or_default().insert(partition);
             }
         }
+
         for (owner, partitions) in owners {
             context.send(owner, Message::AskFinished(partitions));
         }

@@ -104,6 +104,7 @@ impl Snapshot {
             unfinished: Vec::new(),
             end: None,
         };
+
         let mut bytes = HEAD_BYTES;
         while bytes < PIECE_BYTES && !self.is_sent() {
             if let Some(mut topic) = self.begun.take().or_else(|| self.topics.next()) {
@@ -120,6 +121,7 @@ impl Snapshot {
                 piece.end = self.end.take();
             }
         }
+
         self.index += 1;
         bytes += ITEM_BYTES * std::mem::take(&mut self.compared);
         match basis {

@@ -33,10 +33,12 @@ impl LastValues {
                 }
                 continue;
             }
+
             let bytes = bytes / items.max(1) * lacking;
             let items = lacking;
             moving.unreplicated = moving.unreplicated + Amount { items, bytes };
         }
+
         moving
     }
 
@@ -71,6 +73,7 @@ impl LastValues {
             let is_partial = self.context.mesh.coverage() == Coverage::Partial;
             return usize::from(is_partial || self.context.mesh.is_split()) * self.stats().topics;
         }
+
         let mut partitions = self.owner.replication().unacked();
         let logs = self.copies.logs();
         let incomplete = logs.filter(|(_, log)| log.replica.is_some_and(|it| !it.is_complete));

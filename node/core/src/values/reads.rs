@@ -126,6 +126,7 @@ impl LastValues {
         if self.is_restoring || mesh.was_away() {
             return false;
         }
+
         // A first epoch waits for missing data, which may bring one. A void epoch need not wait.
         let is_complete = mesh.strict_coverage() == Coverage::Complete;
         let start = copies.values().epoch(partition).start();
@@ -138,6 +139,7 @@ impl LastValues {
             self.owner
                 .replicate_topics(context, copies, &mut self.replicas, partition, &[]);
         }
+
         if !is_complete {
             return false;
         }
@@ -199,11 +201,13 @@ fn answer<'a>(
         bytes = total;
         next = cursor;
     }
+
     let text = CursorText::of(&read.topic);
     let mut page = Frames::default();
     page.bytes.reserve(bytes + 2 * ITEM_BYTES);
     page.add(if unread.is_gap { b"gap" } else { b"ok" });
     page.add(&text.write(next));
+
     let mut digits = (0, String::new());
     for (cursor, Entry { message, .. }) in unread.messages.take(count) {
         let length = frames(message, 0..message.len()).count();
@@ -214,6 +218,7 @@ fn answer<'a>(
         page.add(digits.1.as_bytes());
         frames(message, 0..message.len()).for_each(|(_, body)| page.add(&message[body]));
     }
+
     Found::Page(page.finish().into())
 }
 

@@ -70,6 +70,7 @@ impl Replicas {
             offers.note_replica(partition, from, is_first, context.now);
             self.stream(from).refused.remove(&partition);
         }
+
         self.note_stored(context, from, 1);
     }
 
@@ -109,6 +110,7 @@ impl Replicas {
         let count = records.len();
         let mut refused = BTreeSet::new();
         copies.prefetch_for_storing(records.iter().map(|it| it.logged.record.partition()));
+
         for stamped in records {
             let partition = stamped.logged.record.partition();
             if copies.append(from, stamped, context.now) {
@@ -117,6 +119,7 @@ impl Replicas {
                 refused.insert(partition);
             }
         }
+
         for partition in refused {
             let owner = copies.log(partition).and_then(|log| log.owner);
             let refusal = match copies.owns(partition) || owner.is_some_and(|it| it != from) {
@@ -125,6 +128,7 @@ impl Replicas {
             };
             self.refuse(context, from, partition, refusal);
         }
+
         self.note_stored(context, from, count);
     }
 

@@ -131,6 +131,7 @@ impl Room {
         if self.memory.is_none() && self.skipped.is_empty() {
             return false;
         }
+
         let partition = whole.partition;
         let topics = whole.contents.topics.iter();
         let bytes: usize = topics.map(cost_of).sum();
@@ -143,6 +144,7 @@ impl Room {
             }
             self.merged.insert(source, offer);
         }
+
         if !fits {
             whole.contents = Contents::default();
             // If this is a resend of a copy that was already merged, do not note its values as
@@ -167,6 +169,7 @@ impl Room {
                 self.skipped.remove(&partition);
             }
         }
+
         copies.set_lacking(partition, self.skipped.contains_key(&partition));
         !fits
     }
@@ -184,6 +187,7 @@ impl Room {
         if !self.skipped.is_empty() {
             copies.values_mut().trim(Time::MAX);
         }
+
         let mut free = self.free(copies, true);
         let now = context.awake_time();
         if now >= self.merged_until {
@@ -195,11 +199,13 @@ impl Room {
             let is_mine = context.mine.contains(*partition);
             it.holders
                 .retain(|node| is_mine && context.mesh.live().contains(node));
+
             // If the mesh already reports that data may be missing, stop waiting for values whose
             // sender has gone. Readers then get the available values and an error.
             if context.mesh.coverage() == Coverage::Partial {
                 it.give_up(context);
             }
+
             let is_gone = copies.owns(*partition) && now >= it.at + SKIPPED_VALUES_TIMEOUT;
             // Stop waiting for the missing values if this node has handed the partition off and
             // only parks its copy. No peer will send them here.
@@ -211,6 +217,7 @@ impl Room {
                 copies.set_lacking(*partition, false);
                 return false;
             };
+
             let is_due =
                 log.is_replica && it.bytes <= free && now >= it.at + ASK_SKIPPED_VALUES_EVERY;
             if let Some(owner) = log.owner.filter(|_| is_due) {

@@ -56,6 +56,7 @@ impl LastValues {
             }
             return;
         }
+
         let is_open = |offer| self.offers.is_open(partition, to, offer);
         let rest = transfer
             .rest
@@ -66,6 +67,7 @@ impl LastValues {
         let syncs = self.owner.syncs_mut();
         let (message, bytes) = copy.next_piece();
         context.send(to, message);
+
         let window = self.windows.entry(to).or_default();
         window.add(bytes, context.now, || syncs.request(context, to));
         if !copy.is_sent() {
@@ -101,6 +103,7 @@ impl LastValues {
             Purpose::Replica(_) if transfer.is_hurried => (None, PIECE_BYTES),
             Purpose::Replica(_) => (None, LEAST_COMPARED_BYTES),
         };
+
         let compares = !transfer.differs
             && self.copies.values().bytes_in(partition) >= least
             && self.context.mesh.live().contains(&to)
@@ -137,6 +140,7 @@ impl LastValues {
             // its digest.
             context.transfers.hurry(from, purpose);
         }
+
         if context.transfers.contains(from, purpose) || !context.mesh.live().contains(&from) {
             return;
         }

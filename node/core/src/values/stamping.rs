@@ -72,6 +72,7 @@ impl Arrival {
         {
             return placed;
         }
+
         let age = present.since(entered);
         let latest = values.latest_stamp(record.partition());
         let was_whole = context.mesh.whole_since().is_some_and(|it| it + age <= now);
@@ -88,6 +89,7 @@ impl Arrival {
             let stamp = values.give_stamp(&record, entered.max(latest.next()), now);
             return (record, stamp);
         };
+
         let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
         // Fail this delayed write if it would replace a newer value. A value that the same origin
         // has sent earlier never counts as newer, even if an owner has raised its stamp.
@@ -95,6 +97,7 @@ impl Arrival {
         if last > entered && !is_earlier {
             return (record.emptied(), entered);
         }
+
         let least = last.next();
         let stamp = values.give_stamp(&record, entered.max(least), now);
         (record, stamp)
@@ -125,6 +128,7 @@ fn last_since(stamp: Stamp, name: &[u8], log: &Log, most: u32) -> (Stamp, Option
             return (last, Some((record.origin, record.header.last())));
         }
     }
+
     (Stamp::ZERO, None)
 }
 

@@ -213,6 +213,7 @@ impl Store {
             self.hurry_rows(record.partition());
             return true;
         }
+
         self.stamps.observe(stamp, now);
         let partition = record.partition();
         let header = record.header;
@@ -239,6 +240,7 @@ impl Store {
             is_last &= copy.store(&run, &mut self.rules, &mut self.index, &mut self.keys);
             index += spans.len() as u64;
         };
+
         // Ignore a framing error in a peer's record: the messages before it are still stored.
         let _ = for_each_message(body, 0..body.len(), WIDEST, |span| {
             let name = names::name_of(&span, body);
@@ -361,16 +363,19 @@ impl PartitionCopy {
         let Some(last) = run.spans.last() else {
             return true;
         };
+
         let key = match marked(last.topic(body)) {
             None => return self.store_plain(run, body, rules, index),
             Some((Mark::Trace(_), _)) => return true,
             Some((Mark::Acked(_), _)) if record.header.is_resent() => return true,
             Some((Mark::Acked(key), _)) => key,
         };
+
         let message = plain(&body.slice(last.range()));
         let Ok(Item::Message(span)) = item_at(&message, 0, WIDEST) else {
             return true;
         };
+
         let name = names::name_of(&span, &message);
         let hidden = index.room_to_hide(keys.are_held());
         let topic = self.topics.get(name).filter(|_| hidden == 0);
@@ -382,6 +387,7 @@ impl PartitionCopy {
             displaced: topic.map_or(Stamp::ZERO, |it| it.displaced(is_deletion, keep)),
             at: run.clock,
         };
+
         let Attempt { stamp, id, .. } = keys.admit(record.partition(), key, attempt);
         let run = Run {
             spans: &[span],
@@ -408,12 +414,14 @@ impl PartitionCopy {
         let keep = keep_in(rule);
         let keep_for = rule.and_then(|it| it.keep_for);
         self.is_lasting &= expiry::is_lasting(rule);
+
         let written = run
             .clock
             .saturating_sub(keep_for.map_or(Time::ZERO, |_| run.age));
         if let Some(time) = rule.and_then(TopicRule::notifies_after) {
             self.search_at(written + time);
         }
+
         let deletion = run.spans.iter().rposition(|it| names::deletes(it, body));
         let first = deletion
             .unwrap_or(0)
@@ -424,6 +432,7 @@ impl PartitionCopy {
             stamp: run.stamp.saturating_add(at as u64),
             message: StoredMessage::copy_of(&body[run.spans[at].range()]),
         });
+
         let hidden = run.hidden;
         let last = run.number + (run.spans.len() as u64 - 1);
         let is_last = |it: &Topic| it.entries().back().map(Entry::id) == Some((run.origin, last));
@@ -432,11 +441,13 @@ impl PartitionCopy {
             if topic.is_void() && PartitionId::of_topic(name) != run.record.partition() {
                 return true;
             }
+
             // Drop expired messages first, or the new message would make them visible again.
             let silence = run.clock.saturating_sub(topic.touched());
             if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
                 topic.forget();
             }
+
             let length = Length { keep, hidden };
             let was_last = is_last(topic);
             let mut is_new = !run.may_be_seen;
@@ -447,10 +458,12 @@ impl PartitionCopy {
                     topic.push(entry, Some(at) == deletion, length);
                 }
             }
+
             if is_new {
                 let count = run.spans.len() as u64;
                 topic.fingerprint = topic.fingerprint.with((run.origin, run.number), count);
             }
+
             if is_last(topic) && !was_last {
                 topic.touch(match topic.messages() {
                     0 => run.clock,

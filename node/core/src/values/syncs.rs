@@ -140,6 +140,7 @@ impl Syncs {
         if !context.mesh.defers_acks() {
             return self.send_ack(context, copies, partition, ack);
         }
+
         let has_disk = context.mesh.has_disk(context.me);
         self.last_ack += u64::from(has_disk);
         let mut wait = Wait {
@@ -218,6 +219,7 @@ impl Syncs {
             }
             return true;
         };
+
         let mesh = &context.mesh;
         let is_replicated = match (log.replica, ack) {
             (None, Ack::Receipt(from, _)) => mesh.may_ack_alone(from),
@@ -244,6 +246,7 @@ impl Syncs {
                         SyncSeq::ZERO
                     };
                 }
+
                 wait.request = Some((replica.copy, request));
                 requests.needed = requests.needed.max(request);
                 request == SyncSeq::ZERO
@@ -252,6 +255,7 @@ impl Syncs {
         if self.synced >= wait.number && !self.lagging.contains(partition) {
             wait.number = 0;
         }
+
         let is_due = is_replicated && wait.number == 0;
         if is_due {
             self.send_ack(context, copies, partition, ack);

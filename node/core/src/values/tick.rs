@@ -42,11 +42,13 @@ impl LastValues {
         self.incoming.forget_gone(&mut self.context);
         self.claims.ask_again(&mut self.context);
         self.review();
+
         let context = &mut self.context;
         let copies = &mut self.copies;
         self.offers.check(context, copies);
         self.owner.syncs_mut().check_acks(context, copies);
         self.owner.syncs_mut().send_requests(context, true);
+
         let owned = copies.ownership().owned();
         self.claims.check_overdue(context, owned);
         self.room.check(context, copies, self.offers.parked());

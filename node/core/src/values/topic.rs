@@ -282,10 +282,12 @@ impl Topic {
         if entries.last().is_some_and(|it| it.stamp < self.forgotten) {
             entries.clear();
         }
+
         let first = entries.iter().rposition(Entry::is_deletion).unwrap_or(0);
         let first = first.max(entries.len().saturating_sub(length.keep));
         let hidden = first.min(length.hidden);
         entries.drain(..first - hidden);
+
         let ranks = entries.iter().map(Entry::rank);
         let is_same = hidden == self.hidden() && ranks.eq(self.all().map(Entry::rank));
         let is_edit = !is_same && !self.is_continued_by(&entries);
@@ -366,6 +368,7 @@ fn rank(entries: &mut Vec<Entry>) -> bool {
     let mut pairs = entries.windows(2);
     let mut is_lowered = pairs.any(|it| it[0].id() == it[1].id() && it[0].stamp < it[1].stamp);
     entries.dedup_by_key(|it| it.id());
+
     let mut later = (STAND_IN, Stamp::ZERO);
     for entry in entries.iter_mut().filter(|it| it.origin != STAND_IN) {
         if entry.origin == later.0 && entry.stamp >= later.1 {
@@ -374,6 +377,7 @@ fn rank(entries: &mut Vec<Entry>) -> bool {
         }
         later = (entry.origin, entry.stamp);
     }
+
     entries.sort_by_key(Entry::rank);
     // Also drop entries with equal stamps and bytes, because version 0.2.0 can have stored one
     // message under two ids.

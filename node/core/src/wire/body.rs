@@ -96,11 +96,13 @@ pub(super) fn encode<'a>(
         put(encode_head(head, false).into());
         return 0;
     }
+
     let lengths = bodies.clone().map(|body| body.len());
     let length = lengths.clone().sum();
     let copied: usize = lengths.take_while(|it| *it <= COPIED_BYTES).sum();
     let mut slice = encode_with_spare(head, true, header_bytes(length) + copied);
     put_header(&mut slice, false, length);
+
     for body in bodies {
         if body.len() <= COPIED_BYTES {
             slice.extend_from_slice(body);
@@ -109,6 +111,7 @@ pub(super) fn encode<'a>(
             put(body.0.clone());
         }
     }
+
     put(slice.into());
     count
 }

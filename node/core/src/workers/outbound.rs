@@ -71,6 +71,7 @@ impl Outbound {
             self.put_frame(frame.as_ref(), true);
         }
         self.bytes += body.len();
+
         if body.len() <= COPIED_BYTES {
             self.tail.extend_from_slice(body);
             self.tail_messages += 1;
@@ -83,6 +84,7 @@ impl Outbound {
                 is_body: true,
             });
         }
+
         if self.tail.len() >= SLICE_BYTES {
             self.close_slice();
         }

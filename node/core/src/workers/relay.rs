@@ -109,6 +109,7 @@ pub(crate) fn handle_reports<P: Pattern>(
     if let Some(scope) = &by.scope {
         reports.retain(|report| workers.is_within(scope, worker, report));
     }
+
     let mut found = None;
     reports.retain(|report| {
         if worker.is_some_and(|worker| workers.apply(context, worker, report)) {
@@ -121,6 +122,7 @@ pub(crate) fn handle_reports<P: Pattern>(
     if let Some(client) = found {
         workers.pair(context, client, by.at);
     }
+
     if worker.is_some() && !reports.is_empty() {
         // Forward the remaining reports to the other nodes, because no client of this node has
         // their tasks or requests. Also remember the reports, to resend them if a session with a

@@ -72,6 +72,7 @@ impl LinkTls {
             .dangerous()
             .with_custom_certificate_verifier(members.clone())
             .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(own()?)));
+
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")

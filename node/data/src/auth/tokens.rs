@@ -111,6 +111,7 @@ pub fn verify(keys: &[hmac::Key], token: &str) -> Result<Claims, &'static str> {
     parse(header)
         .filter(|it: &Header| it.alg == "HS256")
         .ok_or(malformed)?;
+
     let has_signed = |key| hmac::verify(key, signed.as_bytes(), &signature).is_ok();
     if !keys.iter().any(has_signed) {
         return Err(
@@ -118,6 +119,7 @@ pub fn verify(keys: &[hmac::Key], token: &str) -> Result<Claims, &'static str> {
                     the output of `zmesh key --token-key`",
         );
     }
+
     let claims: Claims = parse(claims).ok_or(malformed)?;
     let is_right = |name: &String| Right::ALL.iter().any(|it| it.name() == name);
     match &claims.zmesh {

@@ -106,6 +106,7 @@ impl Guard {
                 "this node has no rule for {name}: add a [[client]] of this name"
             ));
         };
+
         let narrowed = claims.narrow(rule);
         let sending = |it: &ClientRule| serde_json::json!([it.publish, it.push]).to_string();
         Ok(Grant {

@@ -66,6 +66,7 @@ impl Import {
             };
             spans.retain(|span| crosses(span.topic(&chunk)));
         }
+
         let Some((first, length)) = &self.first else {
             return chunk;
         };
@@ -84,6 +85,7 @@ impl Import {
                 frames: span.frames + 1,
             };
         }
+
         out.freeze()
     }
 }
@@ -127,6 +129,7 @@ impl Export {
         } else if self.asked.len() >= most || self.asked_bytes >= MOST_PREFIX_BYTES {
             return Err(SubscribeError::TooMany);
         }
+
         self.asked.insert(prefix.into());
         self.asked_bytes += prefix.len();
         let was_empty = self.active.is_empty();
@@ -180,6 +183,7 @@ impl Export {
         if self.topic.is_none() {
             return put(messages.clone());
         }
+
         let mut short = BytesMut::new();
         let mut at = 0;
         while let Ok(Item::Message(span)) = item_at(messages, at, WIDEST) {
@@ -198,6 +202,7 @@ impl Export {
                 put(messages.slice(rest));
             }
         }
+
         put(short.freeze());
     }
 

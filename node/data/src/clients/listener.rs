@@ -116,6 +116,7 @@ async fn serve(
         #[cfg(unix)]
         ipc @ Stream::Ipc(_) => ipc,
     };
+
     let _permit = permit.ok_or(CloseReason::TooManyConnections)?;
     serve_zmtp(driver, stream.into(), peer, endpoint).await
 }
@@ -130,6 +131,7 @@ pub(super) async fn serve_zmtp(
     // The connection is closed without an error message, because libzmq does not reconnect to an
     // address that sent one.
     await_ready(driver).await?;
+
     let shaken = driver
         .pending
         .within(shake_hands(driver, stream, peer, endpoint));
@@ -140,6 +142,7 @@ pub(super) async fn serve_zmtp(
     if endpoint.is_some_and(|it| it.is_removed.get()) {
         return Err(CloseReason::Leaving);
     }
+
     let config = endpoint.map(|it| &it.config);
     let rule = driver.guards.borrow().rule_at(key, config);
     let refusal = driver.refusal(peer.ip(), key, remote.server_key.as_ref());
@@ -208,6 +211,7 @@ async fn detect(
         .with_time(KEEPALIVE)
         .with_interval(KEEPALIVE);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
+
     let mut first = [0; SNIFF_BYTES];
     let peeked = tokio::time::timeout(driver.limits.handshake_timeout, stream.peek(&mut first));
     let count = peeked.await.map_err(|_| CloseReason::HandshakeTimeout)??;
@@ -217,6 +221,7 @@ async fn detect(
             .then_some(Some(Purpose::Tls))
             .ok_or(CloseReason::Tls);
     }
+
     match sniff(&first[..count])? == Protocol::Http && serves_http {
         true => http::await_request(stream).await.map(Some),
         false => Ok(None),
@@ -237,6 +242,7 @@ async fn shake_hands(
         policy.keys = std::slice::from_ref(key);
         policy.plain = false;
     }
+
     // A WebSocket has passed no check of HTTP, and its address is usually that of an ingress.
     let is_websocket = transport.is_websocket();
     policy.plain &= !is_websocket;
@@ -247,6 +253,7 @@ async fn shake_hands(
             pending.refuse(&mut stream, ONLY_UPLINKS).await?;
             return Err(HandshakeError::Denied(ONLY_UPLINKS.into()));
         }
+
         let pending = pass_drain(driver, pending, &mut stream, endpoint).await?;
         let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
         if let Some((right, name)) = rule.and_then(|rule| denied(&rule, &pending)) {
@@ -255,6 +262,7 @@ async fn shake_hands(
             pending.refuse(&mut stream, &reason).await?;
             return Err(HandshakeError::Denied(reason));
         }
+
         // `zmesh pub` names its topic. It waits for the node, like an XPUB socket.
         let waits = pending.property(TOPIC).is_some();
         let told = pending.property(ENDPOINT);
@@ -263,6 +271,7 @@ async fn shake_hands(
             // It has pings of its own, whose rate the edge chooses.
             let _ = stream.socket().set_keepalive(false);
         }
+
         // Such a connection outlasts a change of the mesh's keys.
         remote.server_key.take_if(|_| own_key.is_some());
         guard.note_use(remote.server_key.as_ref());
@@ -279,6 +288,7 @@ async fn shake_hands(
             successor: None,
         })
     };
+
     let error = match tokio::time::timeout(driver.limits.handshake_timeout, shaken).await {
         Ok(Ok(shaken)) => return Ok(shaken),
         Ok(Err(error)) => error,
@@ -323,6 +333,7 @@ async fn refuse(
         _ => reason.remedy(),
     };
     log_refused(driver, peer, &error, remedy);
+
     match reason {
         reason if reason.is_ordinary() => {}
         CloseReason::Encryption => {
@@ -330,6 +341,7 @@ async fn refuse(
         }
         _ => note_refusal(driver, endpoint, peer, error.to_string()),
     }
+
     if error.is_about_keys() {
         // libzmq reconnects at once and without end, so the client gets in as soon as its key has
         // been added.
@@ -361,6 +373,7 @@ async fn answer(
         }
         None => &[],
     };
+
     let is_uplink = pending.property(UPLINK).is_some();
     let identity = if is_uplink {
         &[(UPLINK, b"1" as &[u8])]
@@ -378,6 +391,7 @@ async fn answer(
         });
         Ok(own)
     };
+
     let limits = Some(frame_limits(&driver.limits));
     let (remote, cipher) = pending.accept(stream, limits, identity, decide).await?;
     let kind = match kind.expect("it was admitted") {

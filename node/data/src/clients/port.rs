@@ -25,6 +25,7 @@ pub(crate) async fn serve_port(driver: Rc<Driver>, mut listener: Listener, addre
         while !is_over() {
             let _ = timeout(driver.client_port_pause(), driver.until_step(is_over)).await;
         }
+
         match sockets::listen(address).and_then(|it| Bound::Tcp(it).register()) {
             Ok(again) => listener = again,
             Err(error) => {

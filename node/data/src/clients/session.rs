@@ -96,6 +96,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     let config = endpoint.as_ref().map(|it| &it.config);
     tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
     driver.metrics.connection_opened(&remote.socket_type);
+
     let (web, rule) = shaken.web.unzip();
     let info = ClientInfo {
         handle: Rc::default(),
@@ -114,6 +115,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         denied: BTreeMap::new(),
         wildcards: Vec::new(),
     };
+
     let pipe = Pipe::lenient(shaken.stream, shaken.cipher, limits_of(driver, &info.kind));
     let pipe = pipe.within(&driver.sealed);
     let mut session = Session::new(driver, id, &info, pipe, remote.answers_pings);
@@ -126,11 +128,13 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     if shaken.is_lossy {
         driver.handle(Input::ClientLossy(session.id));
     }
+
     if session.kind == ClientKind::Publisher {
         for prefix in config.map_or(vec![""], Endpoint::program_prefixes) {
             session.pipe.queue(subscription(remote.minor, prefix));
         }
     }
+
     let connections = endpoint.as_ref().map(|it| &it.connections);
     connections.inspect(|it| it.set(it.get() + 1));
     let reason = match session.serve().await {
@@ -140,12 +144,14 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     };
     connections.inspect(|it| it.set(it.get() - 1));
     session.remember_prefixes();
+
     let is_by_client = reason == CloseReason::PeerClosed;
     // The connection is closed already.
     let _ = session.tell(connection::Input::Closed { is_by_client });
     if reason == CloseReason::Leaving && driver.read(|core| core.services().asks(session.id)) {
         session.report_unanswered();
     }
+
     // The id has changed if a stopped worker was replaced.
     let id = session.id;
     if session.kind == ClientKind::Subscriber {
@@ -230,6 +236,7 @@ impl<'a> Session<'a> {
             if is_written.is_err() {
                 self.read_rest().await?;
             }
+
             let is_written = is_written?;
             self.tell(connection::Input::Written)?;
             if is_written && may_have_more && self.fill()?.is_any {
@@ -243,6 +250,7 @@ impl<'a> Session<'a> {
                 tokio::task::yield_now().await;
                 continue;
             }
+
             self.tell(connection::Input::Flushed)?;
 
             let may_read = self.is_read && self.connection.borrow().may_read();

@@ -55,6 +55,7 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
             return closer.close(reason);
         }
     };
+
     let rule = grant.rule;
     let expires_at = grant.expires_at;
     let mut identity = client.socket.identity;
@@ -63,11 +64,13 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
             .as_bytes()
             .into();
     }
+
     // If the client has gone, its session ends at once.
     drop(client.answer.send(Ok(Admitted {
         counterpart,
         rule: rule.clone(),
     })));
+
     let shaken = Shaken {
         stream: Transport::Local(client.local),
         peer: Peer::Tcp(client.peer),
@@ -90,6 +93,7 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
         told: None,
         web: Some((client.info, rule)),
     };
+
     let expiry = async {
         if let Some(time) = expires_at {
             clock::sleep_until_wall(time).await;

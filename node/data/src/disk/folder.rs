@@ -112,6 +112,7 @@ impl Folder {
             has_loss_with_replicas: false,
             members: members.lines().map(String::from).collect(),
         };
+
         let data = path.join(DATA);
         let memory = folder.limits.to_check_in(path);
         let witnessed = witnessed(&folder.lock);
@@ -138,6 +139,7 @@ impl Folder {
             Err(error @ FileError::Damaged(_)) => return Err(damaged(&data, &error)),
             Err(error) => Err(error),
         };
+
         let anchor = opened.and_then(|()| {
             // Its commits were made in this folder, and may have been acked.
             if !folder.has_wal() && folder.set_foreign_wal_aside()? {
@@ -146,6 +148,7 @@ impl Folder {
             Ok(Anchor::open(&data)?)
         });
         folder.anchor = Some(anchor.map_err(|error| unusable(&data, &error))?);
+
         let recalled = folder.recall_loss(folder.stamp.commits < commits, &mut rows);
         recalled.map_err(|error| unusable(&data, &error))?;
         rows.put_in_order();
@@ -165,11 +168,13 @@ impl Folder {
             self.with_reserve(|it| Ok(it.witness(commits)?))?;
             self.lock.sync_all()?;
         }
+
         self.folded_commits = loaded.stamp.as_ref().map_or(0, |it| it.commits);
         if loaded.names_wal {
             let is_kept = loaded.lacks_records();
             self.unfolded = Unfolded::left_over(loaded.tail.records, is_kept);
         }
+
         self.file = Some(file);
         self.row_bytes = loaded.bytes;
         Ok(loaded.rows)

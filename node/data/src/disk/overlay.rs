@@ -67,6 +67,7 @@ impl StorageBackend for Overlay {
         if end > changes.length {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
+
         let (stored, added) = out.split_at_mut((changes.intact.clamp(offset, end) - offset) as _);
         self.file.read(offset, stored)?;
         added.fill(0);
@@ -78,6 +79,7 @@ impl StorageBackend for Overlay {
                 out[range(offset)].copy_from_slice(&data[range(*at)]);
             }
         }
+
         Ok(())
     }
 

@@ -133,6 +133,7 @@ pub(super) fn add_checksums(table: &mut Table<'_>, from: &[u8]) -> Result<Checke
         }
         rows.add(key, value, &Checked::All);
     }
+
     // Rows that grow in place would split each full page into two.
     if let Some((last, _)) = rows.iter().next_back() {
         table.retain_in(from..=last, |_, _| false)?;
@@ -149,6 +150,7 @@ fn insert(table: &mut Table<'_>, puts: &Puts) -> Result<i64, Error> {
     let mut growth = puts.bytes.len() as i64;
     let mut rows = Vec::from_iter(puts.iter());
     rows.sort_by_key(|it| it.0);
+
     let mut rest = &rows[..];
     while let Some(&(key, value)) = rest.split_off_first() {
         let replaced = table.insert(key, value)?.map(|it| size(key, it.value()));
@@ -167,5 +169,6 @@ fn insert(table: &mut Table<'_>, puts: &Puts) -> Result<i64, Error> {
         }
         cursor.close()?;
     }
+
     Ok(growth)
 }

@@ -70,11 +70,13 @@ impl Upkeep {
                 tracing::warn!(%error, "cannot update the write-ahead log: trying again later");
             }
         }
+
         if !should_shrink(folder.row_bytes(), folder.file_bytes(), || {
             folder.free_bytes()
         }) {
             self.fitted_at = now;
         }
+
         let has_room = || folder.free_bytes().is_none_or(|it| it >= MIGRATION_BYTES);
         let done = if now < self.paused_until {
             return false;

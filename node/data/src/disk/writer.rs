@@ -115,6 +115,7 @@ impl Writer {
             room_bytes: 0,
         };
         thread.look();
+
         let is_lost = thread.is_lost.subscribe();
         let parts = thread.folder.progress().parts();
         let jobs = Some(jobs);
@@ -229,6 +230,7 @@ impl DiskThread {
                 _ => self.look_if_due(),
             }
         }
+
         self.members.update();
         self.verify();
         if let Err(error) = self.folder.close_wal() {
@@ -280,6 +282,7 @@ impl DiskThread {
                     self.sleep(RETRY_EVERY)?;
                 }
             }
+
             self.look_if_due();
         }
     }
@@ -304,6 +307,7 @@ impl DiskThread {
             self.folder.set_aside(stale)?;
             batch.erase_stale();
         }
+
         if self.refused_at.is_none() && self.try_whole(batch)? {
             return Ok(true);
         }
@@ -323,6 +327,7 @@ impl DiskThread {
         if self.refused_at.is_some_and(|at| at.elapsed() < RETRY_EVERY) {
             return Ok(false);
         }
+
         if std::mem::take(&mut self.has_erased) {
             // The batch may fit anyway, and reports the error if not.
             let _ = self.folder.reclaim();
@@ -372,6 +377,7 @@ impl DiskThread {
             }
             _ => "save the data with `zmesh backup`, restart the node, and run `zmesh restore`",
         };
+
         let mut status = lock(&self.status);
         status.report.failures_total += 1;
         status.report.error = Some(format!("{error}; {remedy}"));

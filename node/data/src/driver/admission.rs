@@ -59,6 +59,7 @@ impl Driver {
             if self.is_own_uplink(&client.kind) {
                 continue;
             }
+
             let key = client.key.as_ref();
             let endpoint = client.endpoint.as_deref();
             let config = endpoint.map(|it| &it.config);
@@ -72,6 +73,7 @@ impl Driver {
                 (_, Some(name)) if !guard.has_rule(name) => client.rule.clone(),
                 _ => guard.rule_at(key, config),
             };
+
             let works = matches!(&client.socket_type[..], "REP" | "ROUTER")
                 || client.kind.pulls()
                 || self.read(|core| {
@@ -95,6 +97,7 @@ impl Driver {
                 changed.push((*id, rule));
             }
         }
+
         for (id, rule) in changed {
             self.handle(Input::ClientAllowed(id, rule));
         }

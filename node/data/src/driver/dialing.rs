@@ -50,6 +50,7 @@ impl Driver {
         let broken = self.read(|core| core.mesh().broken_links(now));
         let unlinked = self.gossip.report_broken(broken);
         self.gossip.link_activity(self.link_activity());
+
         let mut dialing = self.dialing.borrow_mut();
         for peer in unlinked.difference(dialing.unlinked()) {
             let membership = self.membership.borrow();
@@ -63,6 +64,7 @@ impl Driver {
                  between the hosts, the firewall for the link port, and the peer's load"
             );
         }
+
         self.read(|core| dialing.note_backlogs(|peer| core.sessions().has_unacked(peer)));
         let was_testing = dialing.doubts_links();
         let reach = self.read(|core| dialing.review(core.mesh(), unlinked, now));

@@ -23,12 +23,14 @@ pub(crate) async fn report(driver: Rc<Driver>) {
         if std::mem::replace(&mut seen, changes) == changes {
             continue;
         }
+
         if driver.uplink.borrow().settings.is_edge() {
             tokio::time::sleep(SPREADING).await;
             if driver.read(|core| core.rules().changes()) != changes {
                 continue;
             }
         }
+
         let differences = driver.read(|core| core.rules().differences(driver.now()));
         let is_reported = |new: &Difference| {
             let is_same =

@@ -83,6 +83,7 @@ async fn write_batches(driver: &Driver, writer: &Writer, due: &Notify) {
             // The acks of the last batch go out, and new requests come in, before the next one.
             tokio::task::yield_now().await;
         }
+
         let start = driver.now();
         let mut next = driver.input(|core, now| core.take_batch(now));
         was_long = driver.now() >= start + USUAL;

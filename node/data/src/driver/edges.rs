@@ -73,6 +73,7 @@ impl Driver {
         let lag =
             |it: &report::Edge| report::EdgeWait::behind(&it.waiting).map(|it| it.seconds as u64);
         all.sort_by_key(|it| (is_online(it), it.backlog.refused == 0, lag(it).is_none()));
+
         let offline = all.iter().filter(|it| !is_online(it));
         let behind = all.iter().filter(|it| lag(it).is_some());
         let sum = |of: fn(&report::Edge) -> u64| all.iter().map(of).fold(0, u64::saturating_add);
@@ -109,6 +110,7 @@ impl Driver {
                 "is connected twice: give each edge a name or a key of its own".into(),
             ),
         };
+
         let fields = [
             ("client", edge.client),
             ("hub_node", edge.node),

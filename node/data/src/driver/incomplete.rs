@@ -116,16 +116,19 @@ impl<'a> Hold<'a> {
         let all = self.all;
         let is_large = need > SMALL_BYTES;
         self.withdraw();
+
         if self.is_large() && (is_next || !is_large) {
             self.number = 0;
             self.progress = (0, 0);
             self.was_held = false;
             all.freed.notify_waiters();
         }
+
         if is_large && !self.is_large() {
             all.last_number.set(all.last_number.get() + 1);
             self.number = all.last_number.get();
         }
+
         self.bytes = bytes;
         self.need = need;
         self.enter();
@@ -174,6 +177,7 @@ impl<'a> Hold<'a> {
         let Some((_, oldest)) = held.first_key_value().filter(|it| *it.0 != self.number) else {
             return Ok(true);
         };
+
         let others = self.all.bytes.get() - oldest - self.bytes;
         let budget = self.all.budget / if self.is_restricted { 4 } else { 1 };
         let limit = match self.need {

@@ -64,6 +64,7 @@ impl Driver {
         let handle = Rc::new(Handle::default());
         handle.key.set(key);
         handle.received_at.set(self.now());
+
         if let Some(old) = self
             .links
             .borrow_mut()
@@ -72,6 +73,7 @@ impl Driver {
             old.closing.set(true);
             old.wake.notify_one();
         }
+
         // The settings may have changed during the handshake.
         if !self.guards.borrow().keeps_link(handle.key.get().as_ref()) {
             handle.closing.set(true);

@@ -128,6 +128,7 @@ impl Driver {
         let Some(client) = clients.get_mut(&id) else {
             return;
         };
+
         let denied = client.denied.entry(right).or_default();
         denied.count += 1;
         let shown = || text::of(&name[..name.len().min(SHOWN_BYTES)]);
@@ -137,6 +138,7 @@ impl Driver {
                 denied.names.push(name);
             }
         }
+
         let still_works = client.kind == ClientKind::Subscriber
             && client
                 .rule
@@ -153,6 +155,7 @@ impl Driver {
             let refusal = Refusal::denied(right, &denied.noted_name, client.peer);
             self.events.refusals().note(refusal, Instant::now());
         }
+
         if denied.count == 1 {
             let guard = self.guards.borrow();
             let known = client.key.as_ref().and_then(|key| guard.client_name(key));

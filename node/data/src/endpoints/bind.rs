@@ -64,6 +64,7 @@ fn register(endpoint: &EndpointState, bound: Bound) -> Result<Listener, String> 
         let port = bound.port();
         *endpoint.address.borrow_mut() = EndpointAddress::Tcp { host, port }.to_string();
     }
+
     match (tcp.filter(|_| endpoint.is_short_form), &config.service) {
         (Some(address), Some(service)) => {
             tracing::info!(service, %address, "listening for REP sockets of a service");
@@ -77,5 +78,6 @@ fn register(endpoint: &EndpointState, bound: Bound) -> Result<Listener, String> 
             tracing::info!(%address, socket, name = config.name(), "an endpoint listens");
         }
     }
+
     Ok(listener)
 }

@@ -139,11 +139,13 @@ async fn direct(
                 endpoints.is_unreached(address),
             )
         });
+
         let next = if holds { Duty::Connect } else { Duty::StandBy };
         let is_new = duty.send_if_modified(|it| std::mem::replace(it, next) != next);
         if !holds && endpoint.connections.get() > 0 {
             driver.close_endpoint(endpoint, |_| true);
         }
+
         // While the nodes try in turn, all are down, so that alerts see one long outage.
         if holds && is_new || !holds && is_unreached {
             endpoint.enter(State::Down, driver.now());
@@ -167,6 +169,7 @@ impl Dialer {
             if driver.is_closed_to(socket_type, Some(&self.endpoint)) {
                 break;
             }
+
             let opened = tokio::select! {
                 biased;
                 _ = duty.wait_for(|it| *it != Duty::Connect) => continue,
@@ -187,10 +190,12 @@ impl Dialer {
                 Some(Failure::Lasting(error)) => self.report(error),
                 None => continue,
             }
+
             // The jitter separates two endpoints that refuse each other.
             let _ = timeout(pause.mul_f64(rand::random_range(0.5..1.0)), duty.changed()).await;
             pause = LAST_PAUSE.min(2 * pause);
         }
+
         for session in self.sessions {
             // A panic ends the process.
             let _ = session.await;
@@ -216,6 +221,7 @@ impl Dialer {
             let peer = &shaken.peer;
             tracing::info!(endpoint = %endpoint.config, %peer, "an endpoint is connected");
         }
+
         let (successor, is_wanted) = oneshot::channel();
         shaken.successor = Some(successor);
         let session = spawn_local(async move {
@@ -230,6 +236,7 @@ impl Dialer {
             self.sessions.push(session);
             return None;
         }
+
         let reason = session.await.ok()?;
         Some(Failure::Absent(match (reason, reason.remedy()) {
             (CloseReason::PeerClosed, _) => "the program closed the connection".into(),
@@ -251,6 +258,7 @@ impl Dialer {
                 _ => Failure::Lasting(text),
             }
         })?;
+
         let endpoint = &self.endpoint;
         let told = Crossing::told_by(&endpoint.config, &driver.me.cluster);
         let properties = [(ENDPOINT, told.as_bytes())];
@@ -268,6 +276,7 @@ impl Dialer {
         if let Some((right, name)) = clients::denied_work(driver, None, Some(endpoint), &kind) {
             return Err(right.denial(name).into());
         }
+
         if let ClientKind::Router { service, credit } = kind {
             let worker = self.worker;
             kind = ClientKind::DialedRouter {
@@ -279,6 +288,7 @@ impl Dialer {
             // read finds a connection that is already broken.
             let _ = stream.socket().set_linger(Some(Duration::ZERO));
         }
+
         let crossing = loops::announce(driver, &endpoint.config, &metadata).await?;
         let shaken = Shaken {
             is_lossy: remote.socket_type == "PUB",

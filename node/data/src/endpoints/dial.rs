@@ -58,6 +58,7 @@ impl Hosts {
         {
             self.sockets = found;
         }
+
         let patience = match self.sockets.is_empty() {
             true => LOOKUP_TIMEOUT,
             false => REFRESH_TIMEOUT,
@@ -112,6 +113,7 @@ pub(super) async fn dial(
     {
         return Err(error);
     }
+
     let (stream, socket) = hosts.connect().await?;
     stream.set_nodelay(true)?;
     SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;

@@ -37,6 +37,7 @@ pub(super) async fn announce<'a>(
     if node.is_some_and(|it| driver.read(|core| core.mesh().is_live(Instance(it)))) {
         return Err(OWN_MESH.into());
     }
+
     let prefixes = endpoint.mesh_prefixes();
     refuse_loop(driver, direction.opposite(), &cluster, &prefixes)?;
     let crossing = Crossing::new(driver, direction, &cluster, &prefixes);

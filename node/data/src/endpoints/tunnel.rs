@@ -54,6 +54,7 @@ pub(super) async fn run(
         _ = stopped.changed() => {}
     }
     tunnel.is_removed.set(true);
+
     if tunnel.connects() {
         // The next server would cut the connections that still wait for a pause.
         let until = driver.now() + REMOVAL_TIMEOUT;
@@ -107,11 +108,13 @@ async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result
         report(driver, &tunnel, LOOP);
         return Err(Undialed::Refused(LOOP));
     }
+
     let permit = permit(driver).inspect_err(|error| report(driver, &tunnel, error));
     let _permit = permit.map_err(Undialed::Refused)?;
     let connected = super::dial::dial(&tunnel.config.address, &mut Default::default()).await;
     let connected = connected.map_err(|it| format!("{it}: {}", connect::remedy(&it)));
     driver.tunnel(|it| it.handle_dialed(id, connected.is_ok()));
+
     let (stream, peer) = connected.map_err(|error| {
         tunnel.enter(State::Down, driver.now());
         report(driver, &tunnel, &error);

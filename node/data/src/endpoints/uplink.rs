@@ -66,6 +66,7 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
     if !driver.uplink.borrow().settings.is_edge() {
         return;
     }
+
     driver.input(|core, now| core.endpoints(now).stand(CONTESTED));
     let joined = Rc::clone(&driver.uplink.borrow().joined);
     let mut phase = driver.phase.clone();
@@ -74,6 +75,7 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
         _ = phase.wait_for(|it| *it != Phase::Joining) => {}
     }
     spawn_local(become_ready(Rc::clone(&driver)));
+
     let mut dialer = Dialer::new(Rc::clone(&driver));
     let probes = Rc::clone(&dialer.probes);
     spawn_local(probes::keep_probing(Rc::clone(&driver), probes));
@@ -88,6 +90,7 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
             dialer.logins.end_pause();
         }
     }
+
     driver.input(|core, now| core.endpoints(now).resign(CONTESTED));
 }
 
@@ -156,6 +159,7 @@ impl Dialer {
         };
         self.probes.borrow_mut().note_uplink(target.index);
         probes::report(&self.driver, &self.probes.borrow());
+
         let address = self.driver.uplink.borrow().settings.addresses[target.index].clone();
         let served = until_leaving(
             &self.driver,
@@ -175,6 +179,7 @@ impl Dialer {
             self.logged.clear();
             return Duration::ZERO;
         };
+
         if was_online {
             self.former = Some((target, Instant::now()));
             self.logged.clear();
@@ -194,6 +199,7 @@ impl Dialer {
         } else {
             self.failures.saturating_add(1)
         };
+
         if is_moving && self.failures < MOVE_ROUNDS {
             return MOVE_PAUSE;
         } else if is_moving && self.failures == MOVE_ROUNDS {
@@ -209,6 +215,7 @@ impl Dialer {
                 driver.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
             }
         }
+
         let is_recent = self
             .online_at
             .is_some_and(|it| it.elapsed() < UPLINK_RESUMABLE);
@@ -261,6 +268,7 @@ impl Dialer {
             };
             errors.insert(target.index, error);
         }
+
         Err(summarize(&routes.settings.addresses, errors))
     }
 }
@@ -318,6 +326,7 @@ async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> (bool, St
             driver.close_uplink();
         }
     };
+
     let refusal = driver.read(|core| core.uplink()).and_then(|it| it.refusal);
     let error = refusal.unwrap_or_else(|| match reason {
         CloseReason::PeerClosed if !is_direct => CLOSED_ON_THE_WAY.into(),

@@ -31,10 +31,12 @@ impl OwnAddress {
         if now < self.next_check {
             return false;
         }
+
         self.next_check = now + Gossip::ADDRESS_CHECK;
         let Ok(old) = machine.me().gossip.parse::<SocketAddr>() else {
             return false;
         };
+
         let is_assigned = route::is_assigned(old.ip());
         let has_moved = machine.check_address(is_assigned, &|to| route::source(self.bind, to), now);
         if has_moved {
@@ -45,6 +47,7 @@ impl OwnAddress {
             let new = &machine.me().gossip;
             tracing::info!(%old, %new, "this node has a new address: {why}");
         }
+
         has_moved
     }
 

@@ -145,6 +145,7 @@ impl Driver {
             self.take_commands();
             self.take_packets();
             self.take_notices();
+
             let now = self.now();
             if now >= self.machine.next_deadline() {
                 self.events
@@ -152,11 +153,13 @@ impl Driver {
                     .observe(&GOSSIP_LAG, self.turn.late(now));
                 self.machine.handle_timeout(now);
             }
+
             if self.inputs.address.check_if_due(&mut self.machine, now) {
                 self.peers.close_all();
             }
             self.turn = Turn::planned(self.machine.next_deadline(), now);
             self.take_outputs();
+
             let now = self.now();
             self.peers.flush(now);
             let machine = &self.machine;
@@ -192,12 +195,14 @@ impl Driver {
         while self.inputs.wake.recv_msg(zmq::DONTWAIT).is_ok() {}
         self.commands.rearm_waker();
         self.machine.set_lag(self.commands.latest_lag());
+
         let now = self.now();
         if let Some(ago) = self.commands.latest_signs() {
             let broken = self.commands.report_unlinked(self.machine.unlinked());
             self.machine.handle_broken_links(&broken, now);
             self.machine.handle_link_activity(ago, now);
         }
+
         let asked = self.commands.asked();
         if let Some(seeds) = asked.seeds.filter(|seeds| *seeds != self.seeds) {
             self.set_seeds(seeds, now);

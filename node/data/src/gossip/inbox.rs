@@ -170,6 +170,7 @@ impl Shared {
             Closed::OtherKey => ("other_key", "both nodes need the same key: --key"),
         };
         self.metrics.add(&GOSSIP_REJECTED, &[reason], 1);
+
         let now = Instant::now();
         let is_logged = self
             .logged_at
@@ -368,6 +369,7 @@ impl<'a> Connection<'a> {
             }
             self.shared.gossip.wake();
         }
+
         self.scanned.spans = spans;
         Ok(())
     }

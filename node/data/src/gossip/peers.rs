@@ -98,6 +98,7 @@ impl Peers {
         let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.looked_up) else {
             return;
         };
+
         let turn = peer.failures.checked_rem(addresses.len());
         // While DNS is down, the last address is probably still right.
         let to = turn.map(|turn| addresses[turn]).or(peer.to);
@@ -105,6 +106,7 @@ impl Peers {
         let Some(peer) = self.peers.get_mut(name) else {
             return;
         };
+
         peer.looked_up = false;
         peer.failures += usize::from(dealer.is_none());
         peer.dealer = dealer;
@@ -190,6 +192,7 @@ impl Peers {
                 self.peers.remove(&address);
             }
         }
+
         let numeric: Option<SocketAddr> = to.parse().ok();
         let peer = Peer {
             dealer: numeric.and_then(|address| self.open(address)),

@@ -61,6 +61,7 @@ impl Dealer {
         // Packets that still wait when the socket is closed are useless.
         socket.set_linger(0)?;
         socket.set_sndhwm(QUEUE)?;
+
         // Only for IPv6 addresses: with it, libzmq reports IPv4 ones as mapped.
         socket.set_ipv6(to.is_ipv6())?;
         socket.set_handshake_ivl(HANDSHAKE_MS)?;
@@ -72,16 +73,19 @@ impl Dealer {
             false => RARE_HEARTBEAT_MS,
         })?;
         socket.set_heartbeat_timeout(HEARTBEAT_TIMEOUT_MS)?;
+
         // Packets are not queued before the connection is open, because old ones are useless.
         socket.set_immediate(true)?;
         socket.set_connect_timeout(CONNECT_MS)?;
         socket.set_reconnect_ivl(RECONNECT_MS.0)?;
         socket.set_reconnect_ivl_max(RECONNECT_MS.1)?;
+
         let events = zmq::SocketEvent::DISCONNECTED as i32
             | zmq::SocketEvent::CONNECT_DELAYED as i32
             | zmq::SocketEvent::CLOSED as i32;
         let endpoint = format!("inproc://monitor-{number}");
         socket.monitor(&endpoint, events)?;
+
         let monitor = context.socket(zmq::PAIR)?;
         monitor.set_linger(0)?;
         monitor.connect(&endpoint)?;

@@ -97,6 +97,7 @@ impl View {
                 ..self.clone()
             };
         }
+
         let in_view: HashSet<NodeId> = membership.view.iter().copied().collect();
         let members: Vec<&Member> = membership
             .members
@@ -104,6 +105,7 @@ impl View {
             .map(|known| &known.member)
             .filter(|member| in_view.contains(&member.id))
             .collect();
+
         let on_ring: Vec<zmesh_partition::Member> = members
             .iter()
             .map(|member| zmesh_partition::Member {
@@ -111,6 +113,7 @@ impl View {
                 weight: member.weight,
             })
             .collect();
+
         let instances = members
             .iter()
             .map(|member| (member.id.0, Instance(member.nonce)))

@@ -92,20 +92,24 @@ async fn serve(driver: &Driver, unknown: &Pending, stream: TcpStream, peer: Sock
             return refuse(driver, peer, &LinkError::Io(error), reason);
         }
     };
+
     let instance = Instance(hello.instance);
     let name = &hello.name;
     if instance == driver.me.instance {
         // The self-test ends with the hellos.
         return;
     }
+
     driver.dial(|it, now| it.handle_accepted(instance, Route::of(&hello), now));
     let handle = driver.add_link(instance, Side::Accepted, key);
     driver.handle(Input::LinkAccepted(instance));
     tracing::debug!(peer = name, "link accepted");
+
     let error = link.run(instance, Side::Accepted, &handle).await;
     if driver.remove_link(instance, Side::Accepted, &handle) {
         driver.handle(Input::LinkClosed(instance));
     }
+
     match error.reason().filter(|reason| !reason.is_ordinary()) {
         Some(reason) => {
             driver.metrics.link_refused(reason);
@@ -134,6 +138,7 @@ fn refuse(driver: &Driver, peer: SocketAddr, error: &LinkError, reason: Option<C
     if !reason.is_ordinary() {
         driver.metrics.link_refused(reason);
     }
+
     match error {
         // An operator should see if two meshes meet.
         LinkError::Refused(why) => tracing::warn!(%peer, reason = name, why, "link refused"),
@@ -167,6 +172,7 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
     stream.set_nodelay(true)?;
     let guard = Arc::clone(&driver.guards.borrow());
     handshake::send_signature(&mut stream).await?;
+
     let mut first = [0];
     stream.peek(&mut first).await?;
     if first == [TLS_HANDSHAKE] {
@@ -178,6 +184,7 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
         guard.note_use(key.as_ref());
         return greet(Link::over_tls(driver, secured), key).await;
     }
+
     let accepts = |key: &PublicKey| guard.accepts_node(key);
     let answer = |socket_type: &str, _: Option<&[u8]>| match socket_type {
         "DEALER" => Ok("ROUTER"),
@@ -185,6 +192,7 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
         tunnel::HTTP => Ok(tunnel::HTTP),
         _ => Err("this is the port for links between zmesh nodes".into()),
     };
+
     let terms = guard.for_nodes(&accepts);
     let pending = handshake::Pending::receive_after_signature(&mut stream, &terms).await?;
     let is_relay = pending.property("Socket-Type").as_deref() == Some(RELAY.as_bytes());
@@ -193,6 +201,7 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
         pending.refuse(&mut stream, why).await?;
         return Err(LinkError::Declined(why.into()));
     }
+
     let (remote, cipher) = pending.accept(&mut stream, None, &[], answer).await?;
     guard.note_use(remote.server_key.as_ref());
     if let Some(Ok(to)) = destination {

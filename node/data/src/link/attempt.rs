@@ -79,6 +79,7 @@ pub(super) async fn run(driver: Rc<Driver>, attempt: Attempt, peer: Rc<Peer>, si
         }
     };
     driver.dial(|it, now| it.handle_failed(attempt, error.failure(), now));
+
     let Target { name, address, .. } = &peer.target;
     if let LinkError::Io(error) = &error
         && shortage::is_shortage(error)
@@ -189,11 +190,13 @@ async fn shake_hands<'a>(
             (Link::new(driver, stream, cipher), None)
         }
     };
+
     // The peer's hello may arrive together with further messages.
     link.trust();
     link.pad_hello(packet_bytes);
     let own = Head::Hello(attempt.route().announce(pad(link.hello())));
     link.send_head(&own).await?;
+
     let hello = match link.read_head().await? {
         Head::Hello(hello) => hello,
         Head::Refused { reason } => return Err(LinkError::Refused(reason)),
@@ -232,16 +235,19 @@ async fn carry(
     let mut text = format!("link to {} at {} is up", target.name, target.address);
     let relay = driver.read_dialing(|it| Some(it.target(attempt.route().relay()?)?.name.clone()));
     text.extend(relay.iter().map(|it| format!(", relayed by {it}")));
+
     let field = relay.map(|it| ("relay", it));
     driver
         .events
         .emit(EventKind::LinkUp, &target.name, &text, field.as_slice());
+
     let mut down = Down {
         driver,
         peer,
         target,
         why: None,
     };
+
     let ended = link.run(peer, Side::Dialed, handle).await;
     down.why = Some(ended.to_string());
     ended

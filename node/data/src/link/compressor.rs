@@ -84,6 +84,7 @@ impl Compressor {
         if !pipe.has_room() || self.gathers_until.is_some() {
             return Filled::Nothing;
         }
+
         if compresses && packer.waiting_bytes() < PIECE_BYTES {
             take(packer);
         }
@@ -92,6 +93,7 @@ impl Compressor {
             self.gathers_until = (is_limited && bytes < SMALL_BYTES).then(|| now + GATHER);
             self.packer.run(bytes >= WORTHWHILE_BYTES, Packer::pack);
         }
+
         match self.queue_packed(driver, pipe, now) {
             true => Filled::Piece,
             false => Filled::Nothing,
@@ -121,11 +123,13 @@ impl Compressor {
         let Some((message, length)) = self.packer.get().and_then(|it| it.packed.take()) else {
             return false;
         };
+
         driver.metrics.add(&COMPRESSION_INPUT, &[], length as u64);
         driver
             .metrics
             .add(&COMPRESSION_OUTPUT, &[], message.len() as u64);
         self.sample = (self.sample.0 + length, self.sample.1 + message.len());
+
         if self.sample.0 >= SAMPLE_BYTES {
             let (before, after) = std::mem::take(&mut self.sample);
             if after > before - before / 10 {

@@ -90,6 +90,7 @@ impl Unpacker {
                 all.push(scanned);
             }
         }
+
         Ok(all)
     }
 }

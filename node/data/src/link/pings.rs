@@ -36,6 +36,7 @@ impl Pings {
         if self.waiting.is_some() {
             return;
         }
+
         self.waiting = Some(now);
         let before = std::mem::replace(&mut self.packets, packets);
         // It falls when a packet of an earlier second turns out to have been needless.
@@ -46,6 +47,7 @@ impl Pings {
             resent: u32::try_from(resent).unwrap_or(0),
             has_backlog: packets.has_backlog || before.has_backlog,
         });
+
         let sum = |of: fn(&Packets) -> u32| self.recent.iter().map(of).map(u64::from).sum::<u64>();
         let resent = sum(|it| it.resent);
         let in_bulk = sum(|it| it.resent * u32::from(it.has_backlog && it.sent >= BULK_PACKETS));

@@ -71,6 +71,7 @@ pub(super) fn destination(driver: &Driver, request: &Pending) -> Result<SocketAd
     if driver.relaying.get() >= MAX_RELAYED {
         return Err("the relay has too many connections");
     }
+
     let target = request.property(TARGET).and_then(|it| it.try_into().ok());
     let target = target.map(|it| Instance(u64::from_le_bytes(it)));
     let target = target.filter(|it| driver.read_dialing(|all| all.relays_to(*it, driver.now())));

@@ -130,6 +130,7 @@ impl<'a> Link<'a> {
             // A peer may send a PING before its hello.
             self.pipe.write()?;
             self.pipe.ready(true).await?;
+
             let read = self.pipe.read(&mut self.driver.arena.borrow_mut())?;
             match read {
                 Read::Closed => return Err(LinkError::Closed),
@@ -174,6 +175,7 @@ impl<'a> Link<'a> {
                 zmesh_partition::PARTITIONS
             ));
         }
+
         // Through a relay, a node dials itself only for its self-test.
         if hello.instance == me.instance.0 && route == Route::Direct {
             return Err(format!("node {} is this process itself", me.name));
@@ -213,6 +215,7 @@ impl<'a> Link<'a> {
         // Messages that arrived together with the hello.
         self.hand_over(peer, side)?;
         self.keep_alive(peer, side)?;
+
         let mut reply = pin!(tokio::time::sleep(REPLY_DELAY));
         let mut reply_waits = false;
         let mut writes = 0;
@@ -220,12 +223,14 @@ impl<'a> Link<'a> {
             if handle.is_ping_due.take() {
                 self.keep_alive(peer, side)?;
             }
+
             let urgency = self.urgency(peer, side);
             let fill = urgency == Urgency::Now;
             if urgency == Urgency::Soon && !reply_waits {
                 reply.as_mut().reset(self.replied_at + REPLY_DELAY);
             }
             reply_waits = urgency == Urgency::Soon;
+
             let may_have_more = fill && !self.fill(peer, side).is_all;
             if self.write(peer, side)? && may_have_more && self.fill(peer, side).is_any {
                 writes += 1;
@@ -234,6 +239,7 @@ impl<'a> Link<'a> {
                 }
                 continue;
             }
+
             tokio::select! {
                 ready = self.pipe.ready(true) => {
                     let ready = ready?;
@@ -335,6 +341,7 @@ impl<'a> Link<'a> {
                     self.hand_over(peer, side)?;
                 }
             }
+
             if self.pipe.is_drained() {
                 match turn.is_long(self.driver) {
                     true => tokio::task::yield_now().await,
@@ -374,6 +381,7 @@ impl<'a> Link<'a> {
                 it.bottleneck.handle_pong(number, driver.now());
                 return ControlFlow::Continue(());
             }
+
             match command_parts(body) {
                 Some((b"PING", data)) => pongs.extend_from_slice(&heartbeat::pong(data)),
                 Some((b"PONG", _)) => pings.note_pong(Instant::now()),
@@ -384,6 +392,7 @@ impl<'a> Link<'a> {
                 }
                 None => {}
             }
+
             ControlFlow::Continue(())
         })?;
         if self.pipe.has_room() {
@@ -439,6 +448,7 @@ fn take_messages<Q>(
             };
             taken.is_all = message.is_none();
             let Some(message) = message else { break };
+
             let mut length = 0;
             let messages = wire::encode_carried(&message, |bytes| {
                 length += bytes.len();

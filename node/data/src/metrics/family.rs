@@ -114,11 +114,13 @@ impl Collector for Copied {
             bucket.set_cumulative_count(below);
             buckets.push(bucket);
         }
+
         histogram.set_bucket(buckets);
         histogram.set_sample_count(numbers.counts.iter().sum());
         histogram.set_sample_sum(numbers.sum.as_secs_f64());
         let mut series = Series::default();
         series.set_histogram(histogram);
+
         let mut family = MetricFamily::default();
         family.set_name(self.desc.fq_name.clone());
         family.set_help(self.desc.help.clone());

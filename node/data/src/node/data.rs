@@ -160,6 +160,7 @@ async fn run(
     let driver = Rc::new(Driver::new(&settings.config, handles, storage));
     rows.into_iter().for_each(|rows| driver.open_disk(rows));
     spawn_local(driver::store(Rc::clone(&driver)));
+
     let address = settings.clients.local_addr()?;
     let clients = Bound::Tcp(settings.clients).register()?;
     let links = TcpListener::from_std(settings.links)?;
@@ -180,6 +181,7 @@ async fn run(
     spawn_local(keep_time(Rc::clone(&driver)));
     spawn_local(pass_events(Rc::clone(&driver), settings.events));
     spawn_local(driver::report(Rc::clone(&driver)));
+
     loop {
         tokio::select! {
             _ = &mut stopped => return Ok(()),
@@ -209,11 +211,13 @@ async fn follow_view(driver: Rc<Driver>, mut views: watch::Receiver<Arc<View>>) 
         for name in &view.membership.forgotten {
             driver.input(|core, now| core.forget_member(name, now));
         }
+
         for process in view.unreplaced() {
             if driver.read(|core| core.copies_of(process)) == Copies::Replaced {
                 driver.gossip.mark_replaced(process.0);
             }
         }
+
         driver.dial_members(&view);
         if views.changed().await.is_err() {
             return;
@@ -236,6 +240,7 @@ async fn keep_time(driver: Rc<Driver>) {
         }
         driver.metrics.observe(&DATA_LAG, due.elapsed());
         driver.gossip.lag(due.elapsed());
+
         // This is too expensive for each deadline of a request.
         let is_tick = driver.read(|core| core.router().next_deadline()) <= driver.now();
         if is_tick {
@@ -247,6 +252,7 @@ async fn keep_time(driver: Rc<Driver>) {
                 driver.ring_second();
             }
         }
+
         driver.handle(Input::Clock(crate::clock::wall()));
         driver.handle(Input::Timeout);
         if is_tick {

@@ -73,6 +73,7 @@ impl Security {
                 return refuse("client", problem);
             }
         }
+
         let mut named = self.named_by_prefix().into_iter();
         match named.find(|(index, name)| !fits(&self.rules[*index], name)) {
             None => Ok(()),

@@ -234,6 +234,7 @@ impl NodeConfig {
             let socket = Some(socket);
             Some(Endpoint { socket, ..endpoint })
         };
+
         let services = self.service_rules.iter().filter_map(move |rule| {
             let endpoint = bound(rule.rep_port, SocketType::Rep)?;
             let service = rule.name.clone();
@@ -243,6 +244,7 @@ impl NodeConfig {
                 ..endpoint
             })
         });
+
         let queues = self.work_queue_rules.iter().filter_map(move |rule| {
             let endpoint = bound(rule.pull_port, SocketType::Pull)?;
             let queue = rule.name.clone();

@@ -94,6 +94,7 @@ impl Security {
             ("client", self.rules.iter().any(is_for_keys)),
             ("http-token", self.http_token.is_some()),
         ];
+
         let set = needs_key.into_iter().find(|(_, is_set)| *is_set);
         if let Some((setting, _)) = set.filter(|_| self.keys.is_empty()) {
             let problem = "it needs a key: create one with `zmesh key mesh`, and use it with \
@@ -101,6 +102,7 @@ impl Security {
                 .into();
             return Err(ConfigError { setting, problem });
         }
+
         self.check_prefix_rules()?;
         self.check_origins()?;
         let token = self.http_token.as_ref();
@@ -129,6 +131,7 @@ impl Security {
                         .all(|it| !it.is_empty() && it.bytes().all(is_allowed))
             })
         };
+
         let problem = self.http_origins.iter().find_map(|it| match &it[..] {
             "*" if self.keys.is_empty() => Some(
                 "without a key, * would open the mesh to every web page: list the origins".into(),
@@ -139,6 +142,7 @@ impl Security {
             )),
             _ => None,
         });
+
         let setting = "http-origin";
         problem.map_or(Ok(()), |problem| Err(ConfigError { setting, problem }))
     }

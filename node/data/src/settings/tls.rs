@@ -37,12 +37,14 @@ impl Tls {
             let problem = "the file must have a private key in the PEM format, without a password";
             return Err(wrong("tls-key", problem));
         };
+
         let server = ServerConfig::builder_with_provider(Self::provider())
             .with_safe_default_protocol_versions()
             .and_then(|it| {
                 it.with_no_client_auth()
                     .with_single_cert(chain.clone(), key)
             });
+
         let mut server = server.map_err(|error| match error {
             Error::InconsistentKeys(_) => wrong(
                 "tls-key",

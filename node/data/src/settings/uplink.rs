@@ -57,6 +57,7 @@ impl Uplink {
             .iter()
             .try_for_each(|it| self.check_address(it))?;
         self.check_proxy()?;
+
         let is_within = UPLINK_PINGS.contains(&self.ping_every());
         require("uplink-ping", is_within, "from 1s to 1h")?;
         let is_prefix =

@@ -147,6 +147,7 @@ impl Local {
         if inbound.bytes == 0 && !inbound.is_ended {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+
         let count = inbound.bytes.min(buffer.chunk_mut().len());
         let mut left = count;
         while let Some(chunk) = inbound.chunks.front_mut().filter(|_| left > 0) {
@@ -158,6 +159,7 @@ impl Local {
                 inbound.chunks.pop_front();
             }
         }
+
         inbound.bytes -= count;
         self.shared.writer.notify_one();
         Ok(count)
@@ -320,12 +322,14 @@ impl Reader {
                 };
                 continue;
             };
+
             self.chunk.advance(frame.header);
             let body = self.chunk.split_to(frame.length as usize);
             if self.chunk.is_empty() {
                 // Even an empty slice can keep its message in memory.
                 self.chunk = Bytes::new();
             }
+
             if frame.flags & COMMAND != 0 {
                 return Some(Received::Command(body));
             }

@@ -167,6 +167,7 @@ impl Pipe {
         if self.encrypted.is_some() || bytes <= ARENA_BYTES || self.arrived() < ARENA_BYTES / 4 {
             return self.read(arena);
         }
+
         let mut has_ended = false;
         let read = self.intake.read_wide(bytes, |buffer| {
             let mut count = self.stream.try_read_buf(buffer)?;
@@ -181,6 +182,7 @@ impl Pipe {
             }
             Ok(count)
         });
+
         // The next read finds the end of the connection again.
         self.was_cut = has_ended;
         read
@@ -199,6 +201,7 @@ impl Pipe {
         let Some(encrypted) = &mut self.encrypted else {
             return self.intake.read(arena, receive);
         };
+
         let decrypt = |buffer: &mut BytesMut| encrypted.read(buffer, &mut receive);
         let read = self.intake.read(arena, decrypt)?;
         // An incomplete frame is also a sign of life.
@@ -339,6 +342,7 @@ impl Pipe {
         if self.out.is_empty() {
             return Ok(true);
         }
+
         let unoffered = self.out.len().saturating_sub(WRITE_SLICES);
         let written = self.stream.try_write(&mut self.out);
         self.is_full = self.out.len() > unoffered;
@@ -367,6 +371,7 @@ impl Pipe {
         if out.is_empty() && !encrypted.is_writing() {
             return Ok(true);
         }
+
         let written = match encrypted.write(out, stream, sent) {
             Ok(written) => written,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),

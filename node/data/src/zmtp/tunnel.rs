@@ -65,11 +65,13 @@ pub async fn carry(
     if !accepts(pending.username()) {
         return Err(HandshakeError::Malformed);
     }
+
     let mut remote = TcpStream::connect(node).await?;
     remote.set_nodelay(true)?;
     // Windows Server 2016 cannot set the number of retries. The times are set before it.
     let _ = SockRef::from(&remote).set_tcp_keepalive(&KEEPALIVE);
     local.set_nodelay(true)?;
+
     let connected = connect_as(&mut remote, pending.metadata(), Some(keys)).await;
     let (metadata, cipher) = match connected {
         Ok((remote, cipher)) => (remote, cipher.ok_or(HandshakeError::Encryption)?),
@@ -78,6 +80,7 @@ pub async fn carry(
             return Err(error);
         }
     };
+
     let (program, _) = pending.answer(&mut local, &metadata).await?;
     let mut tunnel = Tunnel::new(local, remote, cipher);
     let carried = tunnel.run().await;
@@ -132,12 +135,14 @@ impl Tunnel {
                 // Only closes after everything is written, so the node reads all of it.
                 let _ = SockRef::from(&self.remote).shutdown(Shutdown::Write);
             }
+
             if self.remote_over && self.to_local.is_empty() {
                 let _ = SockRef::from(&self.local).shutdown(Shutdown::Write);
                 if self.local_over {
                     return Ok(());
                 }
             }
+
             let waiting: usize = self.to_remote.iter().map(Bytes::len).sum();
             let reads_local = !self.local_over && waiting < MOST_WAITING;
             let reads_remote = !self.remote_over && self.to_local.len() < MOST_WAITING;
@@ -163,6 +168,7 @@ impl Tunnel {
             let written = tried(self.local.try_write(&self.to_local))?;
             self.to_local.advance(written.unwrap_or(0));
         }
+
         if !reads || !ready.is_readable() && !ready.is_read_closed() {
             return Ok(());
         }
@@ -172,6 +178,7 @@ impl Tunnel {
             self.frame_partial();
             return Ok(());
         }
+
         let mut whole = 0;
         while let Some(frame) = frame_at(&self.partial, whole) {
             let end = whole + frame.header + frame.length as usize;
@@ -180,6 +187,7 @@ impl Tunnel {
             }
             whole = end;
         }
+
         if whole > 0 {
             self.to_remote
                 .push_back(self.partial.split_to(whole).freeze());
@@ -224,6 +232,7 @@ impl Tunnel {
         if !reads || !ready.is_readable() && !ready.is_read_closed() {
             return Ok(());
         }
+
         loop {
             let to = match self.is_raw {
                 true => &mut self.frames,
@@ -237,6 +246,7 @@ impl Tunnel {
                 break;
             }
         }
+
         self.unframe();
         if self.remote_over {
             // The node has ended its side, so its host may go before the program ends the other.

@@ -95,6 +95,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             self.left = length as usize;
             self.fragmented = (!header.is_final).then_some(before + self.left);
         }
+
         let bytes = self.read_data().await?;
         let left = self.fragmented.is_none().then_some(self.left);
         Ok(Piece::Data { bytes, left })
@@ -113,6 +114,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             let arrived = self.arrived(MAX_HEADER_BYTES - known).await?;
             let count = arrived.len();
             bytes[known..][..count].copy_from_slice(arrived);
+
             let mut cursor = Cursor::new(&bytes[..known + count]);
             let parsed = FrameHeader::parse(&mut cursor).map_err(|_| End::Invalid)?;
             if let Some((header, length)) = parsed {
@@ -124,6 +126,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                 self.mask = header.mask.unwrap_or_default();
                 return Ok((header, length));
             }
+
             self.stream.consume(count);
             known += count;
         }

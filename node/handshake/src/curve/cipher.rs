@@ -124,6 +124,7 @@ impl Cipher {
         put_header(out, false, OVERHEAD_BYTES + length);
         out.put_slice(NAME);
         out.put_u64(count);
+
         let tag = out.len();
         out.put_bytes(0, TAG_BYTES);
         let more = if flags & MORE != 0 { BOXED_MORE } else { 0 };
@@ -134,6 +135,7 @@ impl Cipher {
         };
         out.put_u8(more | command);
         put(out);
+
         let (place, content) = out[tag..].split_at_mut(TAG_BYTES);
         let tag = (self.key).encrypt_detached(&counted(self.sends, count), content);
         place.copy_from_slice(&tag);
@@ -146,6 +148,7 @@ impl Cipher {
         if frame.len() < OVERHEAD_BYTES || !frame.starts_with(NAME) {
             return Err(CurveError::Malformed);
         }
+
         let (head, content) = frame.split_at_mut(NAME.len() + 8 + TAG_BYTES);
         let mut rest = &head[NAME.len()..];
         let count = super::take_count(&mut rest)?;
@@ -154,6 +157,7 @@ impl Cipher {
         let opened = self.key.decrypt_detached(&nonce, content, tag);
         opened.map_err(|_| CurveError::Frame)?;
         self.note_count(count)?;
+
         let more = if content[0] & BOXED_MORE != 0 {
             MORE
         } else {
@@ -171,6 +175,7 @@ impl Cipher {
                 frame[start + 1..OVERHEAD_BYTES].copy_from_slice(&length);
             }
         }
+
         Ok(start)
     }
 }

@@ -86,6 +86,7 @@ impl Opener {
                 open.end += frame.len();
             }
         }
+
         if at > 0 {
             self.open = self.incoming.split_to(at);
             self.open.truncate(open.end);

@@ -47,6 +47,7 @@ pub fn welcome(keys: &[KeyPair], hello: &[u8]) -> Result<(Welcomed, Vec<u8>), Cu
     if hello.len() != HELLO_BYTES || major != 1 {
         return Err(CurveError::Malformed);
     }
+
     take::<72>(&mut rest)?;
     let client = PublicKey(*take(&mut rest)?);
     let received = take_count(&mut rest)?;
@@ -66,11 +67,13 @@ pub fn welcome(keys: &[KeyPair], hello: &[u8]) -> Result<(Welcomed, Vec<u8>), Cu
     let mut content = Vec::with_capacity(32 + COOKIE_BYTES);
     content.extend_from_slice(&own.public.0);
     content.extend_from_slice(&cookie);
+
     let tail: [u8; 16] = crate::random_bytes();
     let mut welcome = b"\x07WELCOME".to_vec();
     welcome.extend_from_slice(&tail);
     let key = shared(&server, &client).ok_or(CurveError::Malformed)?;
     put_box(&mut welcome, &key, &random(b"WELCOME-", &tail), &content);
+
     let welcomed = Welcomed {
         server,
         own,
@@ -104,6 +107,7 @@ impl Welcomed {
         if *take::<COOKIE_BYTES>(&mut rest)? != self.cookie {
             return Err(CurveError::Malformed);
         }
+
         let count = take_count(&mut rest)?;
         let key = shared(&self.own, &self.client).ok_or(CurveError::Malformed)?;
         let content = open_box(&key, &counted(INITIATE, count), rest);
@@ -120,6 +124,7 @@ impl Welcomed {
         if vouched.is_none_or(|vouched| vouched != expected) {
             return Err(CurveError::Vouch);
         }
+
         let mut cipher = Cipher::of_server(key, self.received);
         cipher.note_count(count)?;
         Ok(Authenticated {

@@ -93,17 +93,20 @@ async fn open(
         Security::Plain(_) => (Mechanism::Plain, "it does not accept this password"),
         Security::Curve(_) => (Mechanism::Curve, "it uses no key"),
     };
+
     let opened = async {
         stream.write_all(&greeting(mechanism)).await?;
         let greeting = read_greeting(stream).await?;
         if check_greeting(&greeting)?.1 != mechanism {
             return Err(HandshakeError::Encryption);
         }
+
         let mut name = &b"\x05READY"[..];
         if let Security::Plain(login) = security {
             log_in(stream, login).await?;
             name = b"\x08INITIATE";
         }
+
         let Security::Curve(Keys { own, server }) = security else {
             stream
                 .write_all(&command(&[name, metadata].concat()))
@@ -111,6 +114,7 @@ async fn open(
             let credentials = null(read_command(stream).await?)?;
             return Ok((greeting, credentials.metadata, None));
         };
+
         let (greeted, hello) = client::hello(own, server)?;
         likely = "its public key differs from the one that this side uses";
         stream.write_all(&command(&hello)).await?;
@@ -118,10 +122,12 @@ async fn open(
         let (mut cipher, initiate) = greeted.initiate(&welcome, metadata)?;
         likely = "it does not accept the key of this side";
         stream.write_all(&command(&initiate)).await?;
+
         let ready = refusal(read_command(stream).await?)?;
         let metadata = client::ready(&mut cipher, &ready)?;
         Ok((greeting, metadata, Some(cipher)))
     };
+
     let opened = opened.await;
     match opened {
         Err(HandshakeError::Io(error))

@@ -39,6 +39,7 @@ impl Absent {
             }
             absent.doubted.push(member.name.clone());
         }
+
         absent.doubted.retain(|_| is_doubted);
         absent.is_open &= absent.doubted.len() > 1;
         absent.is_undecided &= absent.is_open && absent.with_last_copies.is_empty();

@@ -87,6 +87,7 @@ pub(super) async fn plan(State(shared): Asked, Query(query): Query<PlanQuery>) -
     let own = own?;
     let members = own.as_ref().map(|it| it.members_hash.clone());
     all.insert(0, (shared.name.clone(), Ok(own)));
+
     let mut plan = report::BackupPlan::default();
     for (name, answer) in all {
         match answer {
@@ -95,6 +96,7 @@ pub(super) async fn plan(State(shared): Asked, Query(query): Query<PlanQuery>) -
             Err(error) => return Ok(unavailable(format!("no answer from {name}: {error}"))),
         }
     }
+
     if !query.partial && is_doubt_ending(&plan) {
         return Ok(unavailable("the nodes still differ about dead members"));
     }
@@ -123,6 +125,7 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
     // A member that was found dead in between has a new incarnation.
     let mut live = Vec::from_iter(live.map(|it| (it.nonce, it.incarnation, it.in_view())));
     live.sort_unstable();
+
     let ask = move |driver: &Driver| {
         driver.input(|core, now| {
             let absent = Absent::judge(&view, core);
@@ -134,11 +137,13 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
             (size, absent.doubted, Vec::from_iter(last))
         })
     };
+
     let (mut size, mut missing, mut not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
     if partial && size.is_none() {
         size = Some(0);
         not_returned.push(shared.name.clone());
     }
+
     missing.extend(not_returned.clone());
     missing.sort_unstable();
     missing.dedup();
@@ -175,12 +180,14 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
     if query.wall_ms.is_some_and(|it| it > LATEST_MS) {
         return Ok(malformed("wall_ms must be milliseconds since 1970"));
     }
+
     let wall = query.wall_ms.map(Duration::from_millis);
     let read =
         move |driver: &Driver| driver.input(|core, now| core.read_backup(&cursor, wall, now));
     let Ok(page) = shared.data.ask(read).await.ok_or(Stopping)? else {
         return Ok(malformed("the cursor must be `next` of the last page"));
     };
+
     // This is a `report::BackupPage`. Base64 has nothing to escape, and the search for that would
     // take most of this thread's time.
     let rows = BASE64.encode(page.rows.to_bytes());
@@ -213,15 +220,18 @@ pub(super) async fn restore(
             round.add(it.counts);
             queues.extend(it.queues);
         }
+
         all.repeat(round);
         if round.total() == (part.tasks() + part.topics()) as u64 {
             return Ok(Json(all).into_response());
         }
+
         // With `again`, tasks that workers finish meanwhile would be added once more.
         part.remove_queues(&queues);
         body = part.to_bytes().into();
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+
     Ok(unavailable(
         "some owners have not committed it: `zmesh check` shows nodes and disks that fail",
     ))

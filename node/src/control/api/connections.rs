@@ -119,6 +119,7 @@ pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
         let is_late = lag.as_secs_f64() >= report::Connection::LATE_SECONDS;
         (slow || is_stuck || is_late).then(|| describe(driver, *id, info, &stats))
     });
+
     let mut slow: Vec<report::Connection> = slow.collect();
     slow.sort_by_key(|connection| std::cmp::Reverse(connection.queue_bytes));
     slow.truncate(SLOW_LISTED);

@@ -69,6 +69,7 @@ pub(in crate::control) async fn fetch_values(
                 )
             })
         };
+
         let text = match shared.data.ask(fetch).await.ok_or(Stopping)? {
             (true, _) => break,
             (false, None) => "the uplink is down, and this edge does not keep these values\n",
@@ -82,6 +83,7 @@ pub(in crate::control) async fn fetch_values(
         };
         return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
     }
+
     Ok(next.run(request).await)
 }
 
@@ -96,6 +98,7 @@ pub(in crate::control) fn copy_metrics(metrics: &Metrics, report: &Edges, member
         ..
     } = report;
     metrics.clear(&EDGE_INFO);
+
     if let Some(uplink) = uplink {
         metrics.set(&EDGE_INFO, &[edge_name(members)], 1.0);
         metrics.raise(&UPLINK_OVERFLOW, &[], uplink.overflow_total as f64);
@@ -105,6 +108,7 @@ pub(in crate::control) fn copy_metrics(metrics: &Metrics, report: &Edges, member
             f64::from(u8::from(uplink.hub_node.is_some())),
         );
     }
+
     for (state, count) in [
         ("online", *online),
         ("offline", offline - away),
@@ -112,6 +116,7 @@ pub(in crate::control) fn copy_metrics(metrics: &Metrics, report: &Edges, member
     ] {
         metrics.set(&EDGES, &[state], count as f64);
     }
+
     for (kind, count) in [
         ("tasks", backlog.tasks),
         ("values", backlog.values),
@@ -120,6 +125,7 @@ pub(in crate::control) fn copy_metrics(metrics: &Metrics, report: &Edges, member
     ] {
         metrics.set(&EDGE_BACKLOG, &[kind], count as f64);
     }
+
     copy_waits(metrics, report);
     let others = edges
         .iter()

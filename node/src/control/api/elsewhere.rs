@@ -126,6 +126,7 @@ pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
             (index, other.name, answer)
         });
     }
+
     let mut answers = asked.join_all().await;
     answers.sort_by_key(|(index, _, _)| *index);
     let answers = answers.into_iter();
@@ -164,6 +165,7 @@ impl Other {
         let Some(Secret { keys, .. }) = &self.secret else {
             return Ok(stream);
         };
+
         stream.set_nodelay(true)?;
         let keys = Some(keys.clone());
         let (_, cipher) = handshake::connect(&mut stream, tunnel::HTTP, keys).await?;
@@ -264,6 +266,7 @@ async fn exchange(
     if let Some(Secret { token, .. }) = other.and_then(|it| it.secret.as_ref()) {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
+
     let request = request.body(Body::from(body))?;
     let answer = async {
         let response = sender.send_request(request).await?;
@@ -281,6 +284,7 @@ async fn exchange(
         whole.shrink_to_fit();
         Ok((status, whole))
     };
+
     let answer = answer.await;
     connection.abort();
     answer
@@ -300,6 +304,7 @@ pub(super) async fn pass_on(State(shared): Asked, request: Request, next: Next) 
         let text = format!("no living member of this name: {name}\n");
         return (StatusCode::NOT_FOUND, text).into_response();
     };
+
     let method = request.method().clone();
     match ask(&other.client, Some(&other), method, &rest, other.timeout).await {
         Ok((status, body)) => {

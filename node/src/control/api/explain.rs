@@ -50,6 +50,7 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
                     on them is dropped\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());
     }
+
     let view = Arc::clone(&shared.view.borrow());
     let partition = Partition::of_topic(&bytes);
     let owners = view.ring.table().owners(partition);
@@ -58,6 +59,7 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
         let text = "no owner: this node's view is empty, it has not joined yet\n";
         return Ok((StatusCode::NOT_FOUND, text).into_response());
     };
+
     let successors = names.collect();
     let path = with_query("/api/v1/explain-here", &[("topic", &topic)]);
     let others = ask_all(shared.others(), Method::GET, path);
@@ -71,10 +73,12 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
             silent
         })
     });
+
     let groups = own.groups.clone();
     let kept = own.kept;
     let mut all: Vec<Here> = others.chain([own]).collect();
     all.sort_by(|a, b| a.node.name.cmp(&b.node.name));
+
     let reason = {
         let view = Arc::clone(&view);
         tokio::task::spawn_blocking(move || why(&view, partition)).await
@@ -110,6 +114,7 @@ async fn here(shared: &Shared, topic: String) -> Option<Here> {
         let is_queue = driver.read(|core| core.queues().queue(&topic).is_some());
         (found, peers, followers, is_queue)
     });
+
     let ((known, now), clients, followers, work_queue) = asked.await?;
     let view = Arc::clone(&shared.view.borrow());
     let owner = view.ring.table().owner(partition);
@@ -132,6 +137,7 @@ async fn here(shared: &Shared, topic: String) -> Option<Here> {
             seconds_ago: now.saturating_sub(at).as_secs_f64(),
         }),
     };
+
     let parts = known.groups.iter().filter_map(|it| groups::parts(it));
     Some(Here {
         node,
@@ -162,6 +168,7 @@ fn why(view: &View, partition: Partition) -> String {
             weight: view.member(*id).map_or(1, |member| member.weight),
         })
         .collect();
+
     let order = candidates(&on_ring, partition);
     let owner = table.owner(partition);
     let before: Vec<String> = order

@@ -65,6 +65,7 @@ pub(super) async fn forget(State(shared): Asked, Query(query): Query<NameQuery>)
                 Err(_) => silent = silent.or(Some(node)),
             }
         }
+
         let may_change = all.is_known && !all.is_live && !all.is_needed && all.is_doubted;
         match all.refusal(&name, silent) {
             None => break,
@@ -74,6 +75,7 @@ pub(super) async fn forget(State(shared): Asked, Query(query): Query<NameQuery>)
             Some(refusal) => return Ok(refusal.into_response()),
         }
     }
+
     let others = ask_all::<bool>(shared.others(), Method::POST, path);
     let (own, mut all) = tokio::join!(forget_at(&shared, &name), others);
     all.push((shared.name.clone(), Ok(own?)));
@@ -104,6 +106,7 @@ async fn knowledge_at(shared: &Shared, name: &str) -> Result<Knowledge, Stopping
                     false => it.is_live() && gone.remove(&it.name),
                 };
             }
+
             let is_dead = member.is_some_and(|it| it.state == zmesh_gossip::State::Dead);
             let is_forgotten = view.membership.forgotten.contains(&name);
             Knowledge {
@@ -124,6 +127,7 @@ async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
     if knowledge.is_live || knowledge.is_needed {
         return Ok(false);
     }
+
     let member = name.to_string();
     let forget = move |driver: &Driver| {
         driver.input(|core, now| core.forget_member(&member, now));
@@ -131,6 +135,7 @@ async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
     };
     shared.data.ask(forget).await.ok_or(Stopping)?;
     tracing::info!(member = name, "an operator has forgotten a member");
+
     let is_unlisted = || {
         let view = shared.view.borrow();
         let mut members = view.membership.members.iter();

@@ -164,11 +164,13 @@ pub(in crate::control) async fn own_overview(shared: &Shared) -> Option<report::
         .filter_map(|peer| names.get(&peer.instance.0).map(|name| (*name).into()))
         .collect();
     links_down.sort_unstable();
+
     let pending = snapshot.peers.iter().map(|peer| peer.pending_bytes as u64);
     let mut endpoints = snapshot.endpoints;
     endpoints.sort_by_key(|it| !it.is_down());
     let unlisted_endpoints = endpoints.len().saturating_sub(NODE_ENDPOINTS) as u32;
     endpoints.truncate(NODE_ENDPOINTS);
+
     let slow = snapshot.slow_peers.iter().filter_map(|it| names.get(&it.0));
     let expiry = shared.guard.borrow().tls().and_then(|it| it.expires_at());
     let mut overview = report::Overview {
@@ -202,6 +204,7 @@ pub(in crate::control) async fn own_overview(shared: &Shared) -> Option<report::
         ..report::Overview::default()
     };
     snapshot.work.put_into(&mut overview, &shared.name, &view);
+
     let found = snapshot
         .sources
         .findings(shared, &view, &snapshot.peers, &overview);
@@ -239,6 +242,7 @@ pub(in crate::control) async fn latest(shared: &Shared) -> Option<Arc<Gathered>>
     if let Some(last) = recent.back().filter(|it| it.at.elapsed() < FRESH) {
         return Some(Arc::clone(last));
     }
+
     recent.retain(|it| it.at.elapsed() < LOOK_BACK);
     let mesh = gather(shared).await?;
     let earlier = recent.front().map_or(&mesh, |it| &it.mesh);
@@ -263,6 +267,7 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
     let mut answers = vec![(shared.name.clone(), Ok(own?))];
     answers.extend(others);
     answers.sort_by(|(a, _), (b, _)| a.cmp(b));
+
     let mut events = Vec::new();
     let mut work = MeshWork::default();
     let nodes = answers.into_iter().map(|(name, answer)| {
@@ -281,11 +286,13 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
             overview,
         }
     });
+
     let nodes = nodes.collect();
     let (services, queues) = work.into_lists();
     events.sort_by(|a, b| (a.at_ms, &a.node, a.seq).cmp(&(b.at_ms, &b.node, b.seq)));
     let surplus = events.len().saturating_sub(MESH_EVENTS);
     events.drain(..surplus);
+
     let view = Arc::clone(&shared.view.borrow());
     let ask = |driver: &Driver| driver.read(|core| core.rules().differences(driver.now()));
     let differences = shared.data.ask(ask).await?;
@@ -306,6 +313,7 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
         findings: None,
         mutes: shared.configured().mutes.clone(),
     };
+
     let mut found = findings::of_mesh(&mesh);
     super::programs::name_programs(shared, &mut found).await;
     mesh.findings = Some(found);
@@ -321,6 +329,7 @@ pub(in crate::control) async fn stream(State(shared): Asked) -> Response {
         let text = format!("there are already {STREAMS} streams: close one of them\n");
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
+
     let passwords = shared.guard.borrow().http_tokens();
     let start = MeshStream {
         shared,
@@ -328,6 +337,7 @@ pub(in crate::control) async fn stream(State(shared): Asked) -> Response {
         due: Instant::now(),
         _permit: permit,
     };
+
     let answers = stream::unfold(start, |mut watching| async move {
         let message = watching.next().await?;
         Some((Ok::<_, Infallible>(message), watching))

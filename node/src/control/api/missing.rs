@@ -67,6 +67,7 @@ pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: N
         }
         tokio::time::sleep(READ_TICK).await;
     };
+
     let response = next.run(request).await;
     let (_, after) = shared.data.ask(ask).await.ok_or(Stopping)?;
     let missing = BTreeSet::from_iter(before.into_iter().chain(after));
@@ -77,6 +78,7 @@ pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: N
         streamed.get_or_init(|| missing);
         return Ok((StatusCode::SERVICE_UNAVAILABLE, response).into_response());
     }
+
     let body = axum::body::to_bytes(response.into_body(), MAX_BYTES).await;
     let json = serde_json::from_slice::<Map<String, Value>>(&body.unwrap_or_default());
     let mut json = json.unwrap_or_default();
@@ -103,6 +105,7 @@ pub(super) async fn accept_loss(State(shared): Asked) -> Answer {
             Err(_) => all.silent.push(name),
         }
     }
+
     all.members.sort_unstable();
     all.members.dedup();
     Ok(Json(all).into_response())

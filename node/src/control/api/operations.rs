@@ -111,6 +111,7 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     };
     let mut parts = vec![("queue", &query.queue[..]), ("action", action)];
     parts.extend(query.id.as_deref().map(|id| ("id", id)));
+
     let path = with_query("/api/v1/tasks-here", &parts);
     let start = Instant::now();
     let mut tasks = 0;
@@ -121,6 +122,7 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         let own = operate_at(shared, &query.queue, operation, None);
         let (own, mut all) = tokio::join!(own, others);
         all.push((shared.name.clone(), Ok(own.ok_or(Stopping)?)));
+
         let mut results = all.iter().filter_map(|it| it.1.as_ref().ok());
         let owner = results.find(|it| it.is_owner).and_then(|it| it.owner);
         let mut open = Vec::new();
@@ -138,10 +140,12 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
             exists |= result.exists;
             open.extend((!result.is_complete || result.owner != owner).then_some(name));
         }
+
         // A second round would retry the task again, if it has failed meanwhile.
         if matches!(operation, Operation::Retry(_)) && tasks > 0 && open.is_empty() {
             return Ok(completed(&query.queue, operation, tasks, exists));
         }
+
         has_existed |= exists;
         exists |= has_existed && operation == Operation::Delete;
         let before = std::mem::replace(&mut complete_with, owner.filter(|_| open.is_empty()));
@@ -159,6 +163,7 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
             );
             return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
         }
+
         tokio::time::sleep(10 * POLL_INTERVAL).await;
     }
 }
@@ -234,6 +239,7 @@ async fn operate_at(
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+
     result.unconfirmed = change.filter(|_| !result.is_complete);
     if result.tasks > 0 {
         tracing::info!(
@@ -243,6 +249,7 @@ async fn operate_at(
             "an operator has changed a queue"
         );
     }
+
     Some(result)
 }
 

@@ -53,6 +53,7 @@ pub(in crate::control) async fn gather(
             Err(_) => all.silent.push(name),
         }
     }
+
     // Both nodes of a hand-off list the queue. The fuller copy counts, or else the one in use.
     all.queues.sort_by_cached_key(|it| {
         let tasks = it.ready + it.delayed + it.given + it.dead;
@@ -91,6 +92,7 @@ async fn here(shared: &Shared, filter: &Filter) -> Option<report::Queues> {
         });
         (listed, driver.now())
     };
+
     let (listed, now) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
@@ -118,6 +120,7 @@ pub(in crate::control) fn describe(
         credit,
         outstanding: has as u32,
     };
+
     let workers = Vec::from_iter(queue.workers.iter().map(worker));
     let broken = queue.workers.iter();
     let broken = broken.filter(|it| queue.broken.contains(&(it.0, it.1)));

@@ -44,6 +44,7 @@ pub(super) async fn reach(State(shared): Asked) -> Response {
             attempts.spawn(attempt(peer, port, address, keys.clone(), permits, timeout));
         }
     }
+
     let mut attempts = attempts.join_all().await;
     attempts.sort_by(|a, b| (&a.peer, &a.port).cmp(&(&b.peer, &b.port)));
     let node = shared.name.clone();
@@ -93,6 +94,7 @@ async fn greet(port: &str, address: &str, keys: Option<Keys>) -> Result<(), Stri
             Err(format!("HTTP status {status}: is it a zmesh node?"))
         };
     }
+
     let mut stream = TcpStream::connect(address)
         .await
         .map_err(|error| error.to_string())?;

@@ -42,6 +42,7 @@ pub(super) async fn request(State(shared): Asked, Query(query): Query<IdQuery>) 
     let Some(id) = RequestId::parse(query.id.as_bytes()) else {
         return Ok(no_id());
     };
+
     let path = with_query("/api/v1/request-here", &[("id", &query.id)]);
     let others = ask_all::<report::RequestTrace>(shared.others(), Method::GET, path);
     let (own, others) = tokio::join!(here(&shared, id), others);
@@ -69,6 +70,7 @@ async fn here(shared: &Shared, id: RequestId) -> Option<report::RequestTrace> {
             driver.read(|core| core.services().steps_of(id)),
         )
     };
+
     let (now, steps) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();

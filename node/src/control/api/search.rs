@@ -136,6 +136,7 @@ async fn clients(shared: &Shared, filter: &Filter) -> Result<(Vec<Client>, Vec<S
             Err(_) => silent.push(node),
         }
     }
+
     let all = lists.into_iter().flat_map(|(node, list)| {
         list.into_iter().map(move |connection| Client {
             name: format!("{}@{node}", connection.id),
@@ -199,6 +200,7 @@ impl PageQuery {
         for finding in findings.iter().filter(|it| it.about == T::ABOUT) {
             by_name.entry(&finding.subject).or_default().push(finding);
         }
+
         let findings_of = |item: &T| by_name.get(item.name()).map_or(&[][..], Vec::as_slice);
         // Nodes report only some cases of a finding, so findings must not order equal problems.
         let urgency = |item: &T| match item.problems() {
@@ -207,6 +209,7 @@ impl PageQuery {
         };
         all.retain(|it| filter.matches(it));
         all.sort_by(|a, b| a.name().cmp(b.name()));
+
         match self.sort.as_deref() {
             None => all.sort_by_cached_key(|it| Reverse(urgency(it))),
             Some("name") => {}
@@ -220,6 +223,7 @@ impl PageQuery {
                 all.sort_by(|a, b| value(b).total_cmp(&value(a)));
             }
         }
+
         if self.reverse {
             all.reverse();
         }

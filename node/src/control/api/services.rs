@@ -52,6 +52,7 @@ pub(super) async fn gather(shared: &Shared) -> Result<report::Services, Stopping
             Err(_) => all.silent.push(name),
         }
     }
+
     all.services = join(all.services, std::mem::take(&mut all.asked));
     Ok(all)
 }
@@ -132,12 +133,14 @@ pub(super) fn staff(workers: &[report::Worker]) -> report::WorkerTotals {
     for worker in workers {
         *at.entry(worker.node.clone()).or_default() += 1;
     }
+
     if at.len() > NODES_NAMED {
         let mut most: Vec<(String, u64)> = at.into_iter().collect();
         most.sort_by_key(|(_, workers)| std::cmp::Reverse(*workers));
         most.truncate(NODES_NAMED);
         at = most.into_iter().collect();
     }
+
     let sum = |of: fn(&report::Worker) -> u32| workers.iter().map(|it| u64::from(of(it))).sum();
     report::WorkerTotals {
         workers: workers.len() as u64,
@@ -157,6 +160,7 @@ pub(super) fn join(
     for service in services {
         all.insert((service.name.clone(), service.owner.clone()), service);
     }
+
     for asked in asked {
         let key = (asked.name.clone(), asked.owner.clone());
         let service = all.entry(key).or_insert_with(|| report::Service {
@@ -171,6 +175,7 @@ pub(super) fn join(
             *service.failed_total.entry(code).or_default() += count;
         }
     }
+
     all.into_values().collect()
 }
 

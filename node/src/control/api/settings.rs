@@ -67,6 +67,7 @@ pub(super) async fn effective(
         let others = other_absences(&shared, &query.name, &settings).await;
         settings.extend(others);
     }
+
     Json(EffectiveSettings {
         node: shared.name.clone(),
         edition,

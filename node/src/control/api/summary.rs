@@ -47,17 +47,20 @@ pub(super) async fn summary(
     mesh.findings = None;
     shorten(&mut mesh.queues);
     shorten(&mut mesh.services);
+
     let events = serde_json::to_vec(&mesh.events).unwrap_or_default();
     let events_hash = blake3::hash(&events).to_string();
     if query.events_hash.as_ref() == Some(&events_hash) {
         mesh.events.clear();
     }
+
     let mut findings = Vec::new();
     let mut truncated = BTreeSet::new();
     for cases in gathered.findings.chunk_by(|a, b| a.name == b.name) {
         findings.extend(cases.iter().take(FINDINGS_LISTED).cloned());
         truncated.extend(cases.get(FINDINGS_LISTED).map(|it| &*it.check));
     }
+
     // Here, the status has no exit code to keep, and tells whether the console is green.
     for minor in findings
         .iter_mut()
@@ -65,6 +68,7 @@ pub(super) async fn summary(
     {
         minor.status = Level::Warning.status().into();
     }
+
     let summary = Summary {
         mesh,
         findings,

@@ -62,6 +62,7 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
         let text = "a topic that can be traced has at most 4096 bytes, and is not reserved\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());
     }
+
     let id: u64 = rand::random();
     let partition = Partition::of_topic(&bytes).get();
     let mut hops = send(&shared, id, bytes).await.ok_or(Stopping)?;
@@ -73,6 +74,7 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
             Err(error) => drop(errors.insert(name, error)),
         }
     }
+
     hops.sort_by_key(|hop| hop.at_us);
     let time_of = |what: &str| {
         let mut own = hops.iter().filter(|hop| hop.node == shared.name);

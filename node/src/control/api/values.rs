@@ -96,6 +96,7 @@ pub(super) async fn values(
         );
         return Ok((StatusCode::FORBIDDEN, text).into_response());
     }
+
     // Applications read values, so they must not take the slots of the API.
     client.become_client();
     let answer = read(&shared, &client, &query).await?.map(|(page, silent)| {
@@ -120,6 +121,7 @@ pub(super) async fn delete_values(
         let text = "name the topics with ?prefix=, which may be empty for all\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());
     }
+
     let listed = match read(&shared, &client, &query).await? {
         Ok((listed, silent)) if silent.is_empty() => listed,
         Ok((_, silent)) => {
@@ -128,12 +130,14 @@ pub(super) async fn delete_values(
         }
         Err(refusal) => return Ok(refusal.into_response()),
     };
+
     let topics = Vec::from_iter(listed.topics().iter().map(|(name, messages)| DeletedTopic {
         name: name.to_vec(),
         has_one_frame: messages.last().is_some_and(|it| split(it).count() == 1),
     }));
     let next = listed.next();
     drop(listed);
+
     let count = topics.len() as u64;
     let start = Instant::now();
     let delete = move |driver: &Driver| driver.input(|core, now| core.delete_values(&topics, now));
@@ -143,6 +147,7 @@ pub(super) async fn delete_values(
         topics = count,
         "an operator deletes last values"
     );
+
     let unacked = move |driver: &Driver| driver.read(|core| core.undeleted(deletion));
     while let Some(unacked) = shared.data.ask(unacked).await.ok_or(Stopping)?
         && start.elapsed() < DELETION_TIMEOUT
@@ -153,6 +158,7 @@ pub(super) async fn delete_values(
         }
         tokio::time::sleep(READ_TICK).await;
     }
+
     let text = "some deletions are not acked, because a node, a disk or a subscriber is slow: \
                 try again\n";
     Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response())
@@ -177,6 +183,7 @@ async fn read(
         let text = "busy: too many answers wait for their readers: try again\n";
         return Ok(Err((StatusCode::SERVICE_UNAVAILABLE, text.into())));
     };
+
     let share = LARGE_ANSWER_BYTES / (shared.others().len() + 1);
     let limit = query.limit().to_string();
     let bytes = share.to_string();
@@ -188,6 +195,7 @@ async fn read(
     parts.extend(query.after.as_deref().map(|after| ("after", after)));
     parts.extend(query.deleting.then_some(("deleting", "true")));
     parts.extend(query.ages.then_some(("ages", "true")));
+
     let path = with_query("/api/v1/values-here", &parts);
     let start = Instant::now();
     loop {
@@ -198,6 +206,7 @@ async fn read(
         let mut silent = Vec::new();
         let mut moving = PartitionSet::all();
         moving.subtract(&partitions);
+
         let mut owned = partitions.len();
         for (other, answer) in others.into_iter().zip(answers) {
             match answer.and_then(|it| Page::parse(it, &client.account)) {
@@ -209,6 +218,7 @@ async fn read(
                 None => silent.push(other.name),
             }
         }
+
         // If two nodes own a partition, one of them may have old values.
         let is_complete = moving.is_empty() && owned == usize::from(PARTITIONS);
         if is_complete || !silent.is_empty() {
@@ -249,6 +259,7 @@ async fn here(
             (read, ages, core.values().readable())
         })
     };
+
     let (read, ages, partitions) = shared.data.ask(ask).await.ok_or(Stopping)?;
     let page = Page::of_own(read, bytes, &client.account);
     Ok((page.with_ages(ages), partitions))

@@ -62,6 +62,7 @@ impl WorkSnapshot {
                 ..it
             })
             .collect();
+
         let asked = self.asked.iter();
         overview.asked = asked.map(|it| describe_asked(it, view)).collect();
         overview.queues = queues
@@ -135,6 +136,7 @@ impl MeshWork {
         });
         services.truncate(OF_THE_MESH);
         services.sort_by(|a, b| (&a.name, &a.owner).cmp(&(&b.name, &b.owner)));
+
         let mut queues = self.queues;
         queues.sort_by_key(|it| {
             let unattended = if it.staff.workers == 0 { it.ready } else { 0 };

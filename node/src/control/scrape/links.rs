@@ -97,6 +97,7 @@ fn choose<'a>(links: &[Link<'a>]) -> Option<BTreeSet<&'a str>> {
     if peers.len() < ALL_SHOWN_UP_TO {
         return None;
     }
+
     let mut ranked = Vec::from_iter(links);
     ranked.sort_by_key(|it| {
         let round_trip = it.round_trip.unwrap_or_default();

@@ -15,16 +15,19 @@ pub(super) fn copy_view(metrics: &Metrics, view: &View, shared: &Shared) {
         &[],
         upper_bits(view.membership.view_hash),
     );
+
     let members = view.membership.view.len() as f64;
     metrics.set(&catalogue::VIEW_MEMBERS, &[], members);
     let owned = f64::from(view.ring.table().partitions_of(shared.id.0));
     metrics.set(&catalogue::PARTITIONS_OWNED, &[], owned);
+
     let share = owned / f64::from(PARTITIONS);
     metrics.set(&catalogue::RING_SHARE, &[], share);
     let reason = view.member(shared.id.0).and_then(|it| it.role().reason);
     for it in Standby::ALL {
         metrics.set(&catalogue::STANDBY, &[it.name()], flag(reason == Some(*it)));
     }
+
     for state in ["alive", "suspect", "dead", "left"] {
         let members = view.membership.members.iter();
         let those = members.filter(|it| state_name(it.member.state) == state);
@@ -44,6 +47,7 @@ pub(super) fn copy_gossip(metrics: &Metrics, gossip: &zmesh_gossip::Stats) {
     raise(&catalogue::SYNCS, gossip.syncs);
     metrics.set(&catalogue::HEALTH, &[], gossip.health as f64);
     metrics.copy(&catalogue::PROBE_RTT, &gossip.rtt_counts, gossip.rtt_sum);
+
     let probes = |stage, count: u64| metrics.raise(&catalogue::PROBES, &[stage], count as f64);
     probes("started", gossip.probes);
     probes("indirect", gossip.probes_indirect);
@@ -52,6 +56,7 @@ pub(super) fn copy_gossip(metrics: &Metrics, gossip: &zmesh_gossip::Stats) {
     probes("wrong_target", gossip.wrong_targets);
     probes("refused", gossip.refused_connections);
     probes("reset", gossip.reset_connections);
+
     for (kind, name) in Kind::ALL {
         let packets = |direction, count: u64| {
             metrics.raise(&catalogue::GOSSIP_PACKETS, &[name, direction], count as f64);
@@ -64,6 +69,7 @@ pub(super) fn copy_gossip(metrics: &Metrics, gossip: &zmesh_gossip::Stats) {
         bytes("sent", gossip.sent_bytes_by[kind as usize]);
         bytes("received", gossip.received_bytes_by[kind as usize]);
     }
+
     let read: u64 = gossip.received_bytes_by.iter().sum();
     let unreadable = gossip.received_bytes.saturating_sub(read) as f64;
     metrics.raise(
@@ -71,6 +77,7 @@ pub(super) fn copy_gossip(metrics: &Metrics, gossip: &zmesh_gossip::Stats) {
         &["unreadable", "received"],
         unreadable,
     );
+
     let rejected = |reason, count: u64| {
         metrics.raise(&catalogue::GOSSIP_REJECTED, &[reason], count as f64);
     };

@@ -54,6 +54,7 @@ impl Snapshot {
         for client in driver.clients.borrow().values() {
             *connections.entry(client.socket_type.clone()).or_default() += 1;
         }
+
         let waits = oldest_items(driver);
         driver.read(|core| Self {
             stats: driver.stats(),

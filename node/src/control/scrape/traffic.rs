@@ -27,6 +27,7 @@ pub(super) fn copy_messages(metrics: &Metrics, stats: &Stats) {
     raise(&catalogue::DELIVERED_BYTES, stats.delivered_bytes);
     raise(&catalogue::DUPLICATE_RECORDS, stats.duplicate_records);
     raise(&catalogue::KEPT_SUPERSEDED, stats.superseded_messages);
+
     for (name, reason) in DropReason::ALL {
         let labels = [name, reason.stage().name()];
         let count = stats.dropped[reason as usize] as f64;
@@ -34,6 +35,7 @@ pub(super) fn copy_messages(metrics: &Metrics, stats: &Stats) {
         let bytes = stats.dropped_bytes[reason as usize] as f64;
         metrics.raise(&catalogue::DROPPED_BYTES, &labels, bytes);
     }
+
     let set = |metric, value: f64| metrics.set(metric, &[], value);
     set(&catalogue::UNDONE_MESSAGES, stats.undone_messages as f64);
     set(&catalogue::UNDONE_BYTES, stats.undone_bytes as f64);
@@ -43,6 +45,7 @@ pub(super) fn copy_messages(metrics: &Metrics, stats: &Stats) {
         &catalogue::MOVING_PARTITIONS,
         stats.moving_partitions as f64,
     );
+
     let times = |metric, times: &Times| {
         metrics.copy(metric, times.counts(), times.sum());
     };
@@ -60,6 +63,7 @@ pub(super) fn copy_clients(metrics: &Metrics, snapshot: &Snapshot) {
     set(&catalogue::QUEUES_FULL, stats.full_queues as f64);
     set(&catalogue::SUBSCRIBERS_SLOW, stats.slow as f64);
     set(&catalogue::PUBLISHERS_THROTTLED, stats.throttled as f64);
+
     let throttled = stats.throttled_time.as_secs_f64();
     metrics.raise(&catalogue::THROTTLED_SECONDS, &[], throttled);
     for (name, policy) in QueuePolicy::ALL {
@@ -67,14 +71,17 @@ pub(super) fn copy_clients(metrics: &Metrics, snapshot: &Snapshot) {
         let action = name.replace('-', "_");
         metrics.raise(&catalogue::SLOW_CONSUMERS, &[&action], count);
     }
+
     for socket_type in SOCKET_TYPES {
         let count = snapshot.connections.get(socket_type).copied().unwrap_or(0);
         metrics.set(&catalogue::CONNECTIONS, &[socket_type], count as f64);
     }
+
     for state in Endpoint::STATES {
         let those = snapshot.endpoints.iter().filter(|it| it.state == state);
         metrics.set(&catalogue::ENDPOINTS, &[state], those.count() as f64);
     }
+
     let connections = snapshot.tunnel_connections as f64;
     metrics.set(&catalogue::TUNNEL_CONNECTIONS, &[], connections);
     for (direction, bytes) in ["in", "out"].into_iter().zip(snapshot.tunnel_bytes) {
@@ -89,10 +96,12 @@ pub(super) fn copy_requests(metrics: &Metrics, stats: &services::Stats) {
         let count = stats.failed[code as usize];
         metrics.raise(&catalogue::REQUESTS, &[name], count as f64);
     }
+
     metrics.raise(&catalogue::REQUEST_RETRIES, &[], stats.retries as f64);
     let counts = stats.answered.counts();
     let sum = stats.answered.sum();
     metrics.copy(&catalogue::REQUEST_SECONDS, counts, sum);
+
     for (gauge, count) in [
         (&catalogue::REQUESTS_IN_FLIGHT, stats.in_flight),
         (&catalogue::REQUESTS_WAITING, stats.waiting),

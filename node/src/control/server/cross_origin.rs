@@ -31,6 +31,7 @@ pub(in crate::control) async fn allow(
     if !scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"bearer ")) {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
+
     let listed = Listed(origin.to_str().unwrap_or_default().into());
     request.extensions_mut().insert(listed);
     let mut response = match request.method() == Method::OPTIONS {

@@ -53,6 +53,7 @@ pub(in crate::control) async fn refuse_foreign(
     {
         return cross_origin::allow(origin, request, next).await;
     }
+
     let is_api = request.uri().path().starts_with("/api/");
     let is_safe = request.method().is_safe()
         && !is_upgrade(&request)
@@ -63,6 +64,7 @@ pub(in crate::control) async fn refuse_foreign(
     if is_safe && (is_probe || has_password() || !is_browser(request.headers())) {
         return next.run(request).await;
     }
+
     let verb = match request.uri().path().rsplit('/').next().unwrap_or_default() {
         "reach" => "doctor",
         "dead-tasks" | "retry" => "queue retry",
@@ -70,6 +72,7 @@ pub(in crate::control) async fn refuse_foreign(
         "values" => "delete",
         verb => verb,
     };
+
     let text = match verdict(&shared, request.headers(), is_safe) {
         Ok(()) => return next.run(request).await,
         Err(Foreign::Page) if is_for_clients || request.method().is_safe() => {

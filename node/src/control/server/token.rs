@@ -44,6 +44,7 @@ pub(in crate::control) async fn require_password(
     if matches!(&credential, Credential::Password(it) if guard.is_read_only_password(it)) {
         return read_only(request, next).await;
     }
+
     let is_token = matches!(credential, Credential::Token(_));
     let reads_values = (request.method(), request.uri().path()) == (&Method::GET, "/api/v1/values");
     let connection = request.extensions().get::<Arc<Connection>>();
@@ -68,6 +69,7 @@ pub(in crate::control) async fn require_password(
         request.extensions_mut().insert(Unauthenticated);
         return next.run(request).await;
     }
+
     let why = match is_token {
         true => "a token opens only the routes for messages, and reads values",
         false => NEEDS_PASSWORD,
@@ -105,6 +107,7 @@ async fn unauthorized(
             tracing::warn!(%peer, ?credential, why, "HTTP request refused");
         }
     }
+
     // A page with a token must not make the browser ask for the password.
     let is_token = matches!(credential, Credential::Token(_));
     let scheme = if is_token { "Bearer" } else { "Basic" };

@@ -74,15 +74,18 @@ pub(in crate::control) async fn subscribe(
         &asked,
     )
     .await?;
+
     let mut commands = Vec::new();
     let own = STREAM_TOPICS.map(str::as_bytes).into_iter();
     for prefix in own.chain(asked.iter().map(Vec::as_slice)) {
         put_command(&mut commands, "SUBSCRIBE", prefix);
     }
+
     // System topics get no `$zmesh.ready`. The answer to this shows that they are subscribed.
     commands.extend(heartbeat::numbered_ping(0));
     writer.send(commands.into()).await;
     caller.connection.keep(writer);
+
     let mut events = Events {
         reader: Some(reader),
         encoder: Encoder::default(),
@@ -95,6 +98,7 @@ pub(in crate::control) async fn subscribe(
         has_subscribed: false,
     };
     events.encoder.raw(START);
+
     let chunks = stream::unfold(events, |mut events| async move {
         Some((Ok::<_, Infallible>(events.next().await?), events))
     });
@@ -151,12 +155,14 @@ pub(in crate::control) async fn deny(
     let right = Right::Subscribe;
     let client = rule.map(|it| &it.name);
     shared.metrics.add(&DENIED, &[right.name()], 1);
+
     let name = zmesh_core::text::of(&prefix[..prefix.len().min(SHOWN_BYTES)]);
     let refusal = findings::Refusal::denied(right, &name, peer);
     shared
         .events
         .refusals()
         .note(refusal, std::time::Instant::now());
+
     if shared
         .data
         .ask(|driver| driver.should_log("denied over HTTP"))
@@ -172,6 +178,7 @@ pub(in crate::control) async fn deny(
              settings"
         );
     }
+
     right.denial(prefix)
 }
 

@@ -202,6 +202,7 @@ async fn receive(session: &mut Session, topics: &Topics) -> Result<Page, Failure
         let Received::Message(frames) = received else {
             continue;
         };
+
         let mut frames = frames.into_iter();
         match std::array::from_fn(|_| frames.next().unwrap_or_default()) {
             [verb, code, why, id] if verb == "$zmesh.error" => {

@@ -70,6 +70,7 @@ pub(in crate::control) async fn push(
             "the delay is a number of milliseconds",
         ));
     }
+
     let is_tracked = match parameters(request.uri(), "track").next().as_deref() {
         None | Some(b"false") => false,
         Some(b"true") => true,
@@ -85,10 +86,12 @@ pub(in crate::control) async fn push(
         // The id and the routing id already stand for the idempotency key.
         command.frames.insert(2, Vec::new());
     }
+
     command
         .frames
         .extend(delay.or_else(|| is_tracked.then(|| b"0".into())));
     await_turn(&shared).await;
+
     let (ack, _) = exchange(&shared, &caller, command, request).await?;
     let id = ack.first().filter(|it| !it.is_empty());
     let answer = match is_tracked {
@@ -133,6 +136,7 @@ pub(in crate::control) async fn request(
         reply.into_iter().fold(&mut encoder, Encoder::raw);
         "application/octet-stream"
     };
+
     // The session lasts until the reply is written, so that a drain waits for that.
     let written = tokio::time::timeout(REPLY_TIMEOUT, session.writer.closed());
     caller.close_if(async { written.await.is_err() });
@@ -146,6 +150,7 @@ impl Command {
         let uri = request.uri();
         let parameter = known[0];
         check_parameters(uri, known)?;
+
         let missing = || Failure::bad_request(format!("name the {parameter} with ?{parameter}="));
         let name = parameters(uri, parameter).next().ok_or_else(missing)?;
         let (id, identity) = match request.headers().get("idempotency-key") {
@@ -158,6 +163,7 @@ impl Command {
             Some(key) => (key.as_bytes(), [b"$zmesh.http ", &name[..]].concat()),
             None => (&b"1"[..], Vec::new()),
         };
+
         let frames = vec![verb.into(), id.into(), name];
         Ok(Self { frames, identity })
     }
@@ -189,6 +195,7 @@ async fn exchange(
         put_header(&mut head, true, frame.len());
         head.extend_from_slice(frame);
     }
+
     put_header(&mut head, false, length);
     let limit = shared.web.limits.message_bytes;
     if head.len().saturating_add(length) > limit {
@@ -203,6 +210,7 @@ async fn exchange(
             text,
         ));
     }
+
     let socket = WebSocketType {
         name: "DEALER".into(),
         username: None,
@@ -210,6 +218,7 @@ async fn exchange(
     };
     let mut session = caller.open(shared, WebProtocol::Post, socket).await?;
     send(&session.writer, head.into(), body).await?;
+
     loop {
         let received = session.reader.receive().await.map_err(Refusal::from)?;
         let Received::Message(mut frames) = received else {
@@ -229,6 +238,7 @@ async fn measure(mut body: Body, mut whole: Upload) -> Result<(Body, usize), Fai
     if let Some(length) = body.size_hint().exact() {
         return Ok((body, usize::try_from(length).unwrap_or(usize::MAX)));
     }
+
     loop {
         let next = whole.receive(next_part(&mut body)).await;
         let Some(part) = next.map_err(Refusal::from)?? else {
@@ -245,6 +255,7 @@ async fn measure(mut body: Body, mut whole: Upload) -> Result<(Body, usize), Fai
             ));
         }
     }
+
     let length = whole.len();
     let blocks = whole.into_blocks().map(Ok::<_, Infallible>);
     Ok((Body::from_stream(stream::iter(blocks)), length))

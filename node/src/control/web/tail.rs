@@ -100,18 +100,21 @@ async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Resul
         &asked,
     )
     .await?;
+
     let mut commands = Vec::new();
     let own = STREAM_TOPICS.map(str::as_bytes).into_iter();
     for prefix in own.chain(asked.iter().map(Vec::as_slice)) {
         put_command(&mut commands, "SUBSCRIBE", prefix);
     }
     session.writer.send(commands.into()).await;
+
     let id = rand::random::<u32>();
     let mut tails = shared.web.tails.lock();
     if tails.len() >= TAILS || tails.contains_key(&id) {
         let text = format!("there are already {TAILS} tails: close one of them");
         return Err(Failure::of_code("busy", text));
     }
+
     let tail = tails.entry(id).or_insert(Tail {
         asked_at: Instant::now(),
         pending: prefixes.into_iter().filter(|it| !is_reserved(it)).collect(),
@@ -142,6 +145,7 @@ async fn follow(shared: Arc<Shared>, id: u32, mut session: Session) {
         }
         tokio::task::coop::consume_budget().await;
     }
+
     tails.lock().remove(&id);
 }
 
@@ -201,6 +205,7 @@ impl Message {
             frames.push(Frame::of(frame));
             room = left;
         }
+
         Self {
             frames,
             truncated: all.len() > FRAMES,

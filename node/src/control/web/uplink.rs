@@ -43,6 +43,7 @@ pub(in crate::control) async fn upgrade_uplink(
     if !is_offered && !is_reserved(request.uri().path()) {
         return next.run(request).await;
     }
+
     let key = accept_key(request.headers()).filter(|_| is_offered && is_upgrade(&request));
     let upgrade = request.extensions_mut().remove::<OnUpgrade>();
     let connection = request.extensions_mut().remove::<Arc<Connection>>();

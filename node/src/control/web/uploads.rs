@@ -111,6 +111,7 @@ impl Upload {
                 }
             }
         }
+
         self.blocks.push((Vec::with_capacity(BLOCK_BYTES), permit));
         self.due_at = Instant::now() + BLOCK_TIMEOUT;
     }

@@ -47,6 +47,7 @@ pub(in crate::control) async fn upgrade(
     if !is_upgrade(&request) {
         return Ok(next.run(request).await);
     }
+
     let (mut parts, _) = request.into_parts();
     let caller = Caller::from_request_parts(&mut parts, &()).await?;
     let headers = &parts.headers;
@@ -63,6 +64,7 @@ pub(in crate::control) async fn upgrade(
     if mechanism == Mechanism::None && named.name.is_empty() {
         return Err(Failure::bad_request(WRONG_PATH));
     }
+
     caller.enter(&shared)?;
     tokio::spawn(serve(shared, caller, upgrade, mechanism, named));
     Ok(switch(key, protocol))
@@ -176,6 +178,7 @@ async fn receive_socket(
             receive_command(zws, b"INITIATE").await?
         }
     };
+
     let name = property_of(&metadata, "Socket-Type").ok_or(CloseReason::BadHandshake)?;
     socket.name = text::of(&name);
     socket.identity = property_of(&metadata, "Identity").unwrap_or_default();

@@ -94,6 +94,7 @@ impl Zws {
                 return body.ok_or(CloseReason::BadHandshake);
             }
         }
+
         Err(CloseReason::BadHandshake)
     }
 
@@ -112,11 +113,13 @@ impl Zws {
                 }
             }
         };
+
         let reason = tokio::select! {
             never = outgoing => never,
             reason = incoming => reason,
         };
         writer.close(reason);
+
         let text = match reason {
             CloseReason::MessageTooLarge => "send less at once, or raise --max-message of the node",
             CloseReason::BadFrame => "a message must be binary, and begin with the flags 0, 1 or 2",
@@ -152,6 +155,7 @@ impl Receiver {
             }
             return Ok(());
         };
+
         writer.send(translate(&bytes, bytes.len() + left)?).await;
         while left > 0 {
             let (bytes, _) = self.next_data(None).await?;

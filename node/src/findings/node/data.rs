@@ -29,6 +29,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     found.extend(without_replica(facts));
     found.extend(moving(facts));
     found.extend(history(facts));
+
     match &overview.disk {
         Some(disk) => found.extend(of_disk(name, disk)),
         None if facts.local.has_peer_with_disk => {
@@ -40,6 +41,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         }
         None => {}
     }
+
     found
 }
 
@@ -111,6 +113,7 @@ fn without_replica(facts: Facts) -> Option<Finding> {
         let text = format!("{name} is alone and has min-copies = 2: tasks and values get no acks");
         return Some(ACKS_WAIT.found(name, text));
     }
+
     let is_gone = |it: &&Member| {
         ["dead", "left"].contains(&&*it.state) || it.standby.as_deref() == Some("unreachable")
     };
@@ -142,11 +145,13 @@ fn of_disk(name: &str, disk: &Disk) -> Vec<Finding> {
         let text = format!("the disk of {name} takes {seconds:.1} s for a sync, and acks wait");
         found.push(DISK_SLOW.found(name, text));
     }
+
     let is_low = |free: &u64| *free < disk.file_bytes.max(MIN_FREE_BYTES);
     if let Some(free) = disk.free_bytes.filter(is_low) {
         let text = format!("the disk of {name} has only {} free", bytes(free));
         found.push(DISK_NEARLY_FULL.found(name, text));
     }
+
     if disk.set_aside_files > 0 {
         let files = counted(disk.set_aside_files, "damaged or stale file");
         found.push(FILE_SET_ASIDE.found(name, format!("{name} has {files} in its data-dir")));
@@ -161,6 +166,7 @@ fn absences(facts: Facts) -> Option<Finding> {
         absent_disks,
         ..
     } = facts.overview;
+
     let is_running = |name: &&String| {
         let mut alive = facts.members.iter().filter(|it| it.state == "alive");
         alive.any(|it| it.name == **name && it.standby.as_deref() != Some("unreachable"))
@@ -185,6 +191,7 @@ fn absences(facts: Facts) -> Option<Finding> {
         says(&away, "the disks of ", " may have data that the mesh lacks")
             .filter(|_| awaited.is_empty()),
     ];
+
     let text = Vec::from_iter(texts.into_iter().flatten()).join(", and ");
     // A node that has met nobody cannot know whether its mesh has data. That is `node_alone`.
     let awaits_seeds =

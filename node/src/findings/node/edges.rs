@@ -39,12 +39,14 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         let names = some_of(&facts.edges.duplicates);
         found.push(EDGE_DUPLICATE.found("names", format!("several edges are called {names}")));
     }
+
     if !facts.local.emptied_edges.is_empty() {
         let names = some_of(&facts.local.emptied_edges);
         let text = format!("edges returned without data that the hub may lack: {names}");
         let remedy = "send their last data again, give them disks, and run `zmesh accept-loss`";
         found.push(DATA_AT_RISK.found("edges", text).advise(remedy));
     }
+
     if !facts.local.overflowed_edges.is_empty() {
         let names = some_of(&facts.local.overflowed_edges);
         let text = format!("edges with a full outbox within the last hour: {names}");
@@ -52,14 +54,17 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
             "raise their tasks-budget, resend missing messages, and run `zmesh accept-loss`";
         found.push(OUTBOX_FULL.found("", text).advise(remedy));
     }
+
     let edge = uplink.map_or("", |_| edge_name(facts.members));
     if let Some(uplink) = uplink.filter(|it| it.hub_node.is_none()) {
         found.push(UPLINK_OFFLINE.found(edge, format!("the uplink is {}", uplink_state(uplink))));
     }
+
     if let Some(routes) = uplink.and_then(|it| it.broken_routes.as_ref()) {
         let text = format!("a new uplink would fail at {routes}");
         found.push(UPLINK_ROUTE_BROKEN.found(edge, text));
     }
+
     if let Some(wait) = uplink.and_then(|it| EdgeWait::behind(&it.waiting)) {
         found.push(UPLINK_BEHIND.found(edge, format!("the uplink is behind: {}", waited(wait))));
     }
@@ -72,6 +77,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         }
         found.push(UPLINK_BEHIND.found(edge, text));
     }
+
     if let Some(uplink) = uplink.filter(|it| !it.denied.is_empty()) {
         let text = format!(
             "the hub does not let this edge {}",
@@ -79,6 +85,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         );
         found.push(UPLINK_DENIED.found(edge, text));
     }
+
     if let Some(uplink) = uplink.filter(|it| it.outbox_full) {
         let count = counted(uplink.overflow_total, "acked message");
         found.push(OUTBOX_FULL.found(
@@ -86,6 +93,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
             format!("the outbox is full, and has not stored {count}"),
         ));
     }
+
     if let refused @ 1.. = uplink
         .map_or(&facts.edges.backlog, |it| &it.backlog)
         .refused
@@ -94,5 +102,6 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         let text = format!("tasks, values and messages that the hub does not take: {count}");
         found.push(UPLINK_REFUSED.found(edge, text));
     }
+
     found
 }

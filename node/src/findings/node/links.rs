@@ -26,6 +26,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         let peers = some_of(&down);
         found.push(LINK_DOWN.found(name, format!("link from {name} to {peers} is down")));
     }
+
     let relayed = overview.links_relayed.iter();
     let relayed = Vec::from_iter(relayed.map(|(to, by)| format!("to {to} is relayed by {by}")));
     if !relayed.is_empty() {
@@ -35,6 +36,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         );
         found.push(LINK_RELAYED.found(name, text));
     }
+
     for link in links.iter().filter(|it| it.pending_bytes > BACKLOG_BYTES) {
         let size = bytes(link.pending_bytes);
         let peer = &link.peer;

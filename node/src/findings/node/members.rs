@@ -69,6 +69,7 @@ fn alone(facts: Facts) -> Option<Finding> {
     if node.silent_seeds.is_empty() || !standby::is_alone(facts.members, node) {
         return None;
     }
+
     let is_local = |address: &String| {
         let parsed = address.parse::<SocketAddr>();
         address.starts_with("localhost:") || parsed.is_ok_and(|it| it.ip().is_loopback())
@@ -82,6 +83,7 @@ fn alone(facts: Facts) -> Option<Finding> {
             node.gossip
         ),
     };
+
     let seeds = some_of(&node.silent_seeds);
     let text = format!("{name} is alone: no seed has let it in ({seeds})");
     Some(NODE_ALONE.found(name, text).advise(remedy))

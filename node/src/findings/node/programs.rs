@@ -20,10 +20,12 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     if overview.at_max_connections {
         found.push(MAX_CONNECTIONS.found(name, format!("{name} refuses new clients")));
     }
+
     if overview.publishers_throttled > 0 {
         let publishers = counted(overview.publishers_throttled.into(), "publisher");
         found.push(PUBLISHERS_THROTTLED.found(name, format!("{publishers} throttled at {name}")));
     }
+
     found.extend(slow(overview));
     found.extend(local.recent_drops.iter().map(|it| dropped(name, it)));
     found.extend(duplicate(name, &local.refusals));
@@ -36,6 +38,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     }));
     found.extend(local.failing.iter().map(failing));
     found.extend(local.waiting_requests.iter().map(|it| unanswered(name, it)));
+
     let endpoints = overview.endpoints.iter().filter(|it| it.is_down());
     found.extend(endpoints.map(|it| down(name, it)));
     found
@@ -198,6 +201,7 @@ fn dropped(node: &str, recent: &RecentDrop) -> Finding {
             "allow the topic in the edge's [[client]] rule at the hub, and publish them again",
         ),
     };
+
     let text = format!("{node} {what}, last {} ago", duration(ago.as_secs_f64()));
     DATA_DROPPED
         .found(counter.cause.name(), text)
@@ -243,6 +247,7 @@ fn down(name: &str, endpoint: &Endpoint) -> Finding {
              that `socket` and `server-key` match the program; the node keeps trying"
         }
     };
+
     let subject = format!("{} {} of {name}", endpoint.role, endpoint.address);
     let tunnel = endpoint.tunnel().map(|it| format!("tunnel {it}:"));
     let text = format!(

@@ -33,12 +33,14 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.extend(stuck.filter(|_| !is_outbox(facts, queue)));
         found.extend(of_content(facts, queue));
     }
+
     for (queue, waited) in &facts.local.waiting_pushes {
         let node = facts.name();
         let time = duration(waited.as_secs_f64());
         let text = format!("{queue} has committed none of the tasks from {node} for {time}");
         found.push(PUSHES_WAIT.found(queue, text));
     }
+
     let refused = facts.local.refused_queues.iter();
     found.extend(refused.map(|queue| without_slot(name, queue)));
     found.extend(facts.local.drops.iter().map(dropped));
@@ -53,6 +55,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         );
         CONSUMER_RESTARTING.found(queue, text)
     }));
+
     if has_many {
         let text = format!(
             "{} queues have only got tasks of one frame at {name}, and never a worker: a PUSH \
@@ -61,6 +64,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         );
         found.push(STRAY_QUEUES.found("stray queues", text));
     }
+
     let size = overview.tasks_bytes;
     if let Some(limit) = overview.tasks_limit_bytes.filter(|it| size > *it) {
         let size = bytes(size);
@@ -170,6 +174,7 @@ fn failing_task(queue: &Queue) -> Option<Finding> {
     if !task.reason.is_empty() {
         text += &format!(" ({})", task.reason);
     }
+
     let remedy = format!(
         "repair the workers and run `zmesh queue retry '{name}' {id}`, or let them reject the \
          task, or remove it with `zmesh queue cancel '{name}' {id}`"
@@ -255,6 +260,7 @@ fn of_content(facts: Facts, queue: &Queue) -> impl Iterator<Item = Finding> {
         );
         QUEUE_WITHOUT_REPLICA.found(name, text)
     });
+
     let full = queue.full.then(|| {
         let effect = match name.starts_with("$group.") {
             true => "messages for it are dropped".into(),
@@ -266,6 +272,7 @@ fn of_content(facts: Facts, queue: &Queue) -> impl Iterator<Item = Finding> {
         };
         QUEUE_FULL.found(name, format!("queue {name} is full, so {effect}"))
     });
+
     let dead = (queue.dead > 0).then(|| {
         let letters = counted(queue.dead, "dead letter");
         DEAD_LETTERS.found(name, format!("{letters} in {name}"))

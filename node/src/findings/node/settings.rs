@@ -18,6 +18,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let differences = facts.differences.iter().filter(|it| !is_explained(it));
     let mut found = Vec::from_iter(differences.map(differing));
     found.extend(editions);
+
     let incomplete = facts.local.configured.incomplete_rules.iter();
     found.extend(incomplete.map(|it| RULE_INCOMPLETE.found(&it.subject, &it.text)));
     for (prefix, left) in &facts.local.values_without_rule {
@@ -26,6 +27,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
             format!("no member has a keep rule for {prefix:?}, so its values are erased in {left}");
         found.push(RULE_REMOVED.found(prefix, text));
     }
+
     let unused = facts.local.configured.rules_without_key.iter();
     found.extend(unused.map(|rule| without_key(facts, rule)));
     if let Some(why) = &facts.local.refused_reload {
@@ -33,6 +35,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         let text = format!("{name} has refused its new settings: {why}");
         found.push(RELOAD_REFUSED.found(name, text));
     }
+
     let certificate = format!("the TLS certificate of {name}");
     match facts.overview.certificate_valid_seconds {
         Some(0) => found.push(CERTIFICATE_EXPIRED.found(name, certificate + " has expired")),
@@ -43,6 +46,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         }
         _ => {}
     }
+
     found
 }
 

@@ -133,6 +133,7 @@ fn repeat(node: &Address, method: Method, path: &str, query: &[(&str, &str)]) ->
                 silent,
             });
         }
+
         after = next;
     }
 }

@@ -31,6 +31,7 @@ pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Out
     let Some((report, _)) = find(&args.ask, name)? else {
         return Ok(Outcome::Negative);
     };
+
     let count = |it: &Queue| it.ready + it.delayed + u64::from(is_whole) * (it.given + it.dead);
     let count = report.queues.iter().map(count).sum();
     let shown = printable(name);
@@ -47,6 +48,7 @@ pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Out
     if !args.confirm.ask(&question)? {
         return Ok(Outcome::Negative);
     }
+
     let answer = http::delete(args.ask.target.node(), path, &[("queue", name)])?;
     let (_, outcome) = print(args, answer, |it| {
         format!("removed {}", counted(it, "task"))
@@ -99,6 +101,7 @@ pub(super) fn cancel(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> 
         "finished" => "was done or removed before",
         _ => "is unknown in this queue: `zmesh queue tasks` lists the waiting tasks",
     };
+
     let text = format!("{} {state}", printable(id));
     output::print(if args.ask.json { &body } else { &text })?;
     Ok(match in_time {
@@ -126,6 +129,7 @@ pub(super) fn dead_letter(
         false if !args.confirm.ask(&format!("Discard {shown}?"))? => return Ok(Outcome::Negative),
         false => (http::delete(node, "dead-task", &query)?, "is discarded"),
     };
+
     let (tasks, outcome) = print(args, answer, |tasks| match tasks {
         0 if is_retry => format!(
             "{name} has no dead letter {shown}, and no such task that waits for its next attempt: \

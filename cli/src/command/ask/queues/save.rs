@@ -29,6 +29,7 @@ pub(super) fn all(args: &QueueArgs, name: &str) -> Result<Outcome> {
             outcome = Outcome::Negative;
         }
     }
+
     if !list.silent.is_empty() {
         let silent = printable(&list.silent.join(", "));
         stderr::print(&format!(
@@ -62,6 +63,7 @@ pub(super) fn one(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> {
             break part;
         }
     };
+
     let is_whole = letter.frame_bytes.iter().sum::<usize>() == data.len();
     ensure!(is_whole, "{node} has sent only a part: try again");
     let mut output = Output::stdout();

@@ -26,6 +26,7 @@ pub(super) fn waiting_table(report: &WaitingTasks) -> String {
             preview(&task.frames, task.truncated, task.bytes) + &last_failure(&task.reason),
         ]);
     }
+
     let text = match report.tasks.is_empty() {
         true => "no waiting tasks".into(),
         false => with_age_for_people(table),
@@ -37,6 +38,7 @@ pub(super) fn dead_table(report: &DeadTasks) -> String {
     if report.tasks.is_empty() {
         return "no dead letters".to_string() + &missing(&report.silent, "dead letters");
     }
+
     let mut table = Table::new(&[
         ("ID", Left),
         ("FAILED", Right),
@@ -53,6 +55,7 @@ pub(super) fn dead_table(report: &DeadTasks) -> String {
             preview(&task.frames, task.truncated, task.bytes),
         ]);
     }
+
     let mut text = with_age_for_people(table);
     if report.unlisted > 0 {
         text += &format!("\nand {} more", thousands(report.unlisted));
@@ -81,6 +84,7 @@ pub(super) fn running_table(report: &RunningTasks) -> String {
             preview(&task.frames, task.truncated, task.bytes) + &last_failure(&task.reason),
         ]);
     }
+
     let text = match report.tasks.is_empty() {
         true => "no tasks in flight".into(),
         false => table.to_string(),

@@ -13,6 +13,7 @@ pub(super) fn run(plan: &Plan, [from, to]: [SocketAddr; 2], service: &str) -> Re
     let mut worker = Socket::connect(to, "DEALER", None)?;
     let credit = plan.in_flight.to_string();
     worker.send(&[b"$zmesh.serve", service.as_bytes(), credit.as_bytes()]);
+
     let dealer = Socket::connect(from, "DEALER", Some(plan.timeout))?;
     let mut requester = Calls { dealer, service };
     let stopper = worker.stream().try_clone()?;

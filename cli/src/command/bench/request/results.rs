@@ -92,6 +92,7 @@ impl Results {
         )];
         let without_owner = self.series.iter().filter(|it| it.place.is_none());
         lines.extend(without_owner.map(Series::line));
+
         for place in self.places.iter().copied() {
             if let Some(it) = place {
                 lines.push(format!("\nwith the owner at {}", it.describe()));
@@ -112,6 +113,7 @@ impl Results {
                 ))
             }));
         }
+
         lines.join("\n")
     }
 
@@ -122,10 +124,12 @@ impl Results {
             all[series.name.to_lowercase()] =
                 json!({"requests_per_second": rate, "p50_us": p50, "p99_us": p99});
         }
+
         if let Some([rate, p50]) = self.ratios(["mesh", "proxy"], place) {
             all["rate_ratio"] = rate.json();
             all["p50_ratio"] = p50.json();
         }
+
         for [own, other] in COMPARED {
             if let Some([rate, p50]) = self.ratios([own, other], place) {
                 all[format!("{own}_to_{other}").to_lowercase()] =

@@ -178,6 +178,7 @@ impl Edge {
         if let Some(terms) = self.sessions.terms() {
             shared = shared.and(terms.allowed(Right::Subscribe));
         }
+
         let mut has_all = self.rules.knows_hub() || self.rules.local().covers(prefix);
         for prefix in shared.iter().filter(|it| !self.rules.local().covers(it)) {
             has_all &= self.keeper.keeps(prefix, &self.sessions)
@@ -189,6 +190,7 @@ impl Edge {
                     .is_none();
             }
         }
+
         has_all
     }
 
@@ -205,6 +207,7 @@ impl Edge {
         let Ok(command) = Command::parse(&Parts::of(chunk, span)) else {
             return false;
         };
+
         let base = &mut *context.base;
         let local = self.rules.local();
         let is_local = |name: &[u8]| local.covers(groups::parts(name).map_or(name, |it| it.1));
@@ -255,6 +258,7 @@ impl Edge {
             );
             return !may_be_local;
         }
+
         true
     }
 
@@ -264,6 +268,7 @@ impl Edge {
         {
             return;
         }
+
         let proxy = self.proxies.worker(client, Kind::Dealer);
         let sessions = &mut self.sessions;
         match command {
@@ -298,6 +303,7 @@ impl Edge {
         let Some((group, prefix)) = shared else {
             return false;
         };
+
         let proxy = self.proxies.worker(client, Kind::Dealer);
         if joins {
             // Send the join twice, without and with `durable`, because a hub of the previous
@@ -309,6 +315,7 @@ impl Edge {
             let command = message(&[&b"$zmesh.unsubscribe"[..], prefix, group]);
             proxy.unregister(&mut self.sessions, name, command.into());
         }
+
         self.wake();
         true
     }
@@ -342,6 +349,7 @@ impl Edge {
         if self.withheld.is_empty() && !context.base.router().has_waiting_watchers() {
             return;
         }
+
         let (topics, values) = self.facts.confirmed(context.base.mesh());
         let rules = self.rules.hub();
         context.base.patterns.router.hold_snapshots(|prefix| {

@@ -52,6 +52,7 @@ impl Comparison {
             new.list(stream, |_| true);
             return new;
         }
+
         new.buckets = MAX_ITEMS.min(count / BUCKET_VALUES);
         stream.send(&Frame::Compare(Compare::Sums {
             salt,

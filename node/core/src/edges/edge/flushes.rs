@@ -79,6 +79,7 @@ impl Flushes {
                     .send(context.base, keeper, Notice::Flush(last_get)),
             }
         }
+
         for (node, (number, end)) in std::mem::take(&mut self.questions) {
             let Some(writes) = writes else {
                 break;
@@ -93,6 +94,7 @@ impl Flushes {
                 context.common.members.send(context.base, node, answer);
             }
         }
+
         self.flushed
     }
 }

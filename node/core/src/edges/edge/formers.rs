@@ -74,6 +74,7 @@ impl Formers {
         if self.all.is_empty() && self.reported.is_none() {
             return None;
         }
+
         let id = TaskId::parse(id)?;
         let found = self
             .all

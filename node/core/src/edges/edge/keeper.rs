@@ -197,6 +197,7 @@ impl Keeper {
         {
             return self.stop(context, sessions);
         }
+
         if let (Some(values), Some(profile), true, Some(stream)) = (
             &mut self.values,
             &self.profile,
@@ -205,6 +206,7 @@ impl Keeper {
         ) {
             values.handle_tick(context, stream, &self.wanted, &profile.written, clock);
         }
+
         has_changed
     }
 
@@ -224,12 +226,14 @@ impl Keeper {
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return has_changed;
         };
+
         if let Some(confirmed) = values.take_confirmed(context.base) {
             profile.note_mirrored(&confirmed.mirrored, context.clock());
             self.confirmed = confirmed.subscribed;
             self.has_confirmed = true;
             has_changed = true;
         }
+
         if let (Some(terms), Some(_), Some(stream)) = (
             sessions.terms().cloned(),
             clock.offset(context),
@@ -243,6 +247,7 @@ impl Keeper {
             }
             values.send(context, stream, &self.wanted, &terms, clock, &profile.eras);
         }
+
         has_changed
     }
 
@@ -303,12 +308,14 @@ impl Keeper {
             self.handle_profile(context, me, Some(stored), rules);
             has_changed = true;
         }
+
         // Stop exchanging values with the hub if this node was paused. Another node may have taken
         // over meanwhile, and published newer values of the hub than those still buffered here.
         let may_be_behind = context.base.mesh().was_paused();
         if !rules.knows_hub() || context.base.disk.is_restoring() || may_be_behind {
             return self.stop(context, sessions) || has_changed;
         }
+
         let profile = self.profile.get_or_insert_with(|| Profile {
             topics: rules.hub().all().to_vec(),
             ..Profile::default()
@@ -317,10 +324,12 @@ impl Keeper {
         if !queues.may_deliver(&OUTBOX) || is_new && !queues.may_deliver(&profile::QUEUE) {
             return self.stop(context, sessions) || has_changed;
         }
+
         if profile.topics != rules.hub().all() {
             profile.topics = rules.hub().all().to_vec();
             self.stop(context, sessions);
         }
+
         if sessions.open(&mut self.slot, &Kind::Values, context.now) || self.values.is_none() {
             self.values
                 .replace(EdgeValues::open(context, rules))
@@ -330,6 +339,7 @@ impl Keeper {
             has_changed = true;
             self.has_new_profile = false;
         }
+
         has_changed
     }
 

@@ -111,6 +111,7 @@ impl Messages {
         if self.demand.is_none() {
             self.demand = facts.any_demand().cloned();
         }
+
         for fact in (owner.filter(|_| !is_owner).into_iter()).flat_map(|it| facts.of(it)) {
             match fact {
                 Fact::Demand(demand) => self.demand = Some(demand.clone()),
@@ -118,6 +119,7 @@ impl Messages {
                 _ => {}
             }
         }
+
         self.is_loaded &= is_owner;
         self.is_stored &= is_owner;
         // Announce the hub's demand to the edge's other nodes, even if this node does not own the
@@ -126,6 +128,7 @@ impl Messages {
             facts.share(context, Fact::Demand(demand.clone()));
         }
         facts.share(context, Fact::OutboxFull(is_owner && self.is_full));
+
         let names = self.demand.iter().flatten();
         let stores = !self.is_hub_old;
         self.is_settled = !stores || self.demand.is_some();
@@ -145,6 +148,7 @@ impl Messages {
         if !std::mem::replace(&mut self.was_online, self.is_online) || !self.is_online {
             doubt_unstored(context);
         }
+
         let router = &mut context.base.patterns.router;
         let is_counting = !router.storing().unstored.is_empty();
         if let Some(demand) = &self.demand
@@ -159,11 +163,13 @@ impl Messages {
                 self.reviewed.clone_from(demand);
             }
         }
+
         // Forget the counts of acked messages that were not stored for the hub, but only after
         // twice the uplink's timeout. By then, every node has noticed if the uplink was broken, in
         // which case an unknown group at the hub may have missed these messages.
         let unstored = &mut router.storing().unstored;
         unstored.expire(2 * context.common.pings.silence(), context.now);
+
         let prefixes = unstored.to_stored();
         self.is_stored &= prefixes == self.unstored;
         self.unstored = prefixes;
@@ -188,6 +194,7 @@ impl Messages {
             sessions.close(self.slot);
             return false;
         }
+
         let is_full = self.lacks_room(base);
         let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
         if !self.is_loaded && self.load(context.base) {
@@ -197,10 +204,12 @@ impl Messages {
             sessions.close(self.slot);
             has_changed = true;
         }
+
         if self.is_loaded && self.demand.is_none() {
             self.demand = Some(BTreeSet::new());
             has_changed = true;
         }
+
         if let Some(terms) = sessions.terms().filter(|it| it.protocol >= 2).cloned() {
             match self.exchange(context, sessions, &terms) {
                 Ok(is_new) => has_changed |= is_new,
@@ -235,6 +244,7 @@ impl Messages {
                 .unstored
                 .restore(self.unstored.clone());
         }
+
         let new = names
             .into_iter()
             .filter(|it| self.demand.get_or_insert_default().insert(it.clone()));
@@ -280,12 +290,14 @@ impl Messages {
         let Some(stream) = sessions.stream(self.slot) else {
             return Ok(false);
         };
+
         if is_new {
             (self.after, self.sent, self.sent_bytes) = Default::default();
             let added = self.demand.iter().flatten().cloned().collect();
             let removed = Vec::new();
             stream.send(&Frame::Subscribe { added, removed });
         }
+
         let mut has_changed = false;
         while let Some(frame) = stream.take()? {
             let (ids, refusal) = match frame {
@@ -322,6 +334,7 @@ impl Messages {
             let queues = &mut context.base.patterns.queues;
             queues.end_in_outbox(&OUTBOX, &ids, refusal.as_deref(), context.now);
         }
+
         if self.is_loaded && context.base.queues().may_deliver(&OUTBOX) {
             self.send(context, stream, terms);
         }
@@ -334,14 +347,17 @@ impl Messages {
         if std::mem::replace(&mut self.moves, queues.moves_in(&OUTBOX)) != self.moves {
             self.after = 0;
         }
+
         for (position, is_committed, task) in queues.outbox(&OUTBOX, self.after) {
             if !is_committed || self.sent_bytes >= MESSAGE_WINDOW || !stream.has_room() {
                 break;
             }
+
             self.after = position;
             if self.sent.contains_key(&task.id) {
                 continue;
             }
+
             let message = plain(&task.body);
             if fits(&message, terms.limits()) {
                 let cost = cost_of(&message);
@@ -352,6 +368,7 @@ impl Messages {
                 too_large.push(task.id);
             }
         }
+
         queues.end_in_outbox(&OUTBOX, &too_large, Some(TOO_LARGE), context.now);
     }
 }
@@ -385,6 +402,7 @@ fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeS
         // limit, so a group that is missing from the list may still exist.
         return;
     }
+
     let queues = &mut context.base.patterns.queues;
     let mut orphans: BTreeMap<&[u8], Vec<OutboxId>> = BTreeMap::new();
     for (_, _, task) in queues.outbox(&OUTBOX, 0).filter(|it| it.1) {
@@ -394,6 +412,7 @@ fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeS
             orphans.entry(group.0).or_default().push(task.id);
         }
     }
+
     for (group, ids) in orphans {
         let text = format!(
             "the hub no longer has the group {:?}: start a consumer, and retry",

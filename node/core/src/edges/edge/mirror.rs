@@ -174,6 +174,7 @@ impl Mirror {
         {
             self.offers.push((Bytes::copy_from_slice(name), value));
         }
+
         let first = match topic.filter(|it| it.there.is_none()) {
             // Skip the hub's messages, because the edge's own write, which is on its way to the
             // hub, is probably newer. With `keep` above 1, skip only the initial history: the hub's
@@ -188,6 +189,7 @@ impl Mirror {
                 .map_or(0, |at| at + 1),
             None => 0,
         };
+
         // Publish the hub's messages by compare-and-swap only if the topic has `keep = 1`. Such a
         // write can be rejected, which would leave a gap in a longer history.
         let guard = (self.uses_guards && keep == 1)
@@ -196,6 +198,7 @@ impl Mirror {
             self.due
                 .add(&chunk[first.range().start..last.range().end], guard);
         }
+
         self.change(name, |topic| {
             topic.there = Some(value_of(chunk, last));
             if first < run.len() {
@@ -212,6 +215,7 @@ impl Mirror {
         let (name, mut topic) =
             known.unwrap_or_else(|| (Bytes::copy_from_slice(name), Topic::default()));
         change(&mut topic);
+
         if topic.there.as_ref() != Some(&topic.here) {
             self.unsettled.insert(name.clone());
         } else if topic.here.is_some() {
@@ -222,6 +226,7 @@ impl Mirror {
         } else {
             return;
         }
+
         self.bytes += topic.cost();
         self.topics.insert(name, topic);
     }
@@ -260,6 +265,7 @@ impl Mirror {
             let Some(topic) = self.topics.get_mut(&name) else {
                 continue;
             };
+
             // Leave the edge's value alone while the outbox has a write of this topic. But if the
             // hub's value is known, ignore writes that the hub does not permit, because they would
             // keep that value out for ever.
@@ -276,6 +282,7 @@ impl Mirror {
             let Some(there) = topic.there.clone().or(is_absent.then_some(None)) else {
                 continue;
             };
+
             let may_be_lost = topic.there.is_none() && !topic.is_offered && is_written(&name);
             let guard = (self.uses_guards && topic.here != there)
                 .then(|| Guard::new([topic.here.as_deref(); 2]));
@@ -291,6 +298,7 @@ impl Mirror {
                 (here, Some(value)) if *here != there => self.due.add(value, guard),
                 _ => {}
             }
+
             self.change(&name, |topic| {
                 topic.there = Some(there);
                 topic.note_published(guard, now);

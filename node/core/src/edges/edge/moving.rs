@@ -81,6 +81,7 @@ impl Edge {
             // its uplink sessions, and so learns which of them ended with the closed connection.
             self.repeat_uplink(context);
         }
+
         self.uplink.disconnect(client);
         if let Some(next) = self
             .moving
@@ -97,17 +98,20 @@ impl Edge {
         let Some(next) = self.moving.next.take_if(|it| it.terms().is_some()) else {
             return;
         };
+
         let former = std::mem::replace(&mut self.uplink, next);
         if let Some(connection) = former.connection() {
             context.write(connection, &Packet::Moved(true));
         }
         self.share_uplink(context);
+
         for (&node, &highest) in former.nodes() {
             match node == context.base.mesh().me() {
                 true => self.handle_former(highest),
                 false => (context.common.members).send(context.base, node, Notice::Former(highest)),
             }
         }
+
         self.moving.formers.push(former);
         if self.moving.formers.len() > MAX_FORMERS
             && let Some(oldest) = self.moving.formers[0].connection()

@@ -92,15 +92,18 @@ impl Outboxes {
                 ..Self::default()
             };
         }
+
         let (Some(terms), Some(stream)) = (sessions.terms().cloned(), sessions.stream(self.slot))
         else {
             return;
         };
+
         for queue in advanced {
             if is_outbox(&queue, local) && terms.allowed(Right::Push).covers(&queue) {
                 self.schedule(queue);
             }
         }
+
         if self.receive(context, stream).is_err() {
             return sessions.close(self.slot);
         }
@@ -114,6 +117,7 @@ impl Outboxes {
                 Turn::Over => _ = self.due.remove(&queue),
             }
         }
+
         for queue in waiting.into_iter().rev() {
             self.turns.push_front(queue);
         }
@@ -130,12 +134,14 @@ impl Outboxes {
             let Frame::Pushed(ids) = frame else {
                 return Err(Broken);
             };
+
             let mut moved: BTreeMap<Bytes, Vec<OutboxId>> = BTreeMap::new();
             for id in ids {
                 let (queue, bytes) = self.sent.remove(&id).ok_or(Broken)?;
                 self.windows.get_mut(&queue).expect("it has bytes").bytes -= bytes;
                 moved.entry(queue).or_default().push(id);
             }
+
             for (queue, ids) in moved {
                 context
                     .base
@@ -162,6 +168,7 @@ impl Outboxes {
         if !queues.may_deliver(queue) {
             return Turn::Over;
         }
+
         if std::mem::replace(&mut window.moves, queues.moves_in(queue)) != window.moves {
             window.after = 0;
         }
@@ -177,10 +184,12 @@ impl Outboxes {
                 turn = Turn::Blocked;
                 break;
             }
+
             window.after = position;
             if self.sent.contains_key(&task.id) {
                 continue;
             }
+
             if fits(&task.body, terms.limits()) {
                 window.bytes += TASK_BYTES + task.body.len();
                 self.sent
@@ -190,6 +199,7 @@ impl Outboxes {
                 refused.push(task.id);
             }
         }
+
         queues.end_in_outbox(queue, &refused, Some(TOO_LARGE), context.now);
         if tasks.is_empty() {
             return turn;

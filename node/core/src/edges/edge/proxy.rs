@@ -295,10 +295,12 @@ impl Proxy {
             None if must_retire && self.phase == Phase::Working => self.retire(sessions),
             None => self.reopen(sessions, context.now),
         }
+
         let is_finishing = self.finish_formers(context, sessions, client);
         let Some(stream) = sessions.stream(self.slot) else {
             return self.phase != Phase::Closed || !self.reports.is_empty() || is_finishing;
         };
+
         while self
             .reports
             .front()
@@ -306,6 +308,7 @@ impl Proxy {
         {
             self.drop_report();
         }
+
         if stream.has_frame() {
             context.output(Output::Client(client));
         }
@@ -327,6 +330,7 @@ impl Proxy {
         if self.formers.forget_ended(sessions) {
             self.repeat(sessions, |_| true);
         }
+
         let mut is_finishing = false;
         for slot in self.formers.slots() {
             if let Some(stream) = sessions.stream(slot) {
@@ -336,6 +340,7 @@ impl Proxy {
                 }
             }
         }
+
         is_finishing
     }
 

@@ -73,6 +73,7 @@ impl Requests {
             Fact::Offered(offers.iter().map(|it| it.0.clone()).collect()),
         );
         self.has_offered &= std::mem::replace(&mut self.offers, offers) == self.offers;
+
         let served = facts.offered_elsewhere(context.base.mesh());
         let forwarding = Forwarding::new(local.clone(), served, sessions.terms().is_some());
         context.base.patterns.services.handle_forwarding(forwarding);
@@ -92,11 +93,13 @@ impl Requests {
             self.requester = Some(context.open(ClientKind::Dealer, &Owner::default()));
             self.has_offered = false;
         }
+
         let is_flowing = sessions.is_flowing(self.slot);
         let (Some(terms), Some(stream)) = (sessions.terms().cloned(), sessions.stream(self.slot))
         else {
             return self.wait_for_uplink(context, sessions.is_open(self.slot));
         };
+
         self.send(context, stream, &terms, is_flowing);
         if self.receive(context, stream, local).is_err() {
             sessions.close(self.slot);
@@ -203,6 +206,7 @@ impl Requests {
         if !std::mem::replace(&mut self.has_offered, true) {
             stream.send(&Frame::Serve(self.offers.clone()));
         }
+
         while let Some(new) = context.base.patterns.services.take_forwarded() {
             if !fits(&new.body, terms.limits()) {
                 fail(context, new.id, Code::BadRequest, TOO_LARGE);
@@ -218,6 +222,7 @@ impl Requests {
                 self.asked.add(request, new.id, new.until, context.now);
             }
         }
+
         // Send the waiting requests, and ignore the expired ones that the call returns. Their
         // requesters have already got a timeout error.
         self.asked.send(context, is_flowing.then_some(&mut *stream));

@@ -65,6 +65,7 @@ impl EdgeRules {
         if self.hub.all() == rules {
             return;
         }
+
         let before = std::mem::replace(&mut self.hub, HubRules::new(rules.to_vec()));
         let router = &mut context.base.patterns.router;
         self.hub
@@ -75,6 +76,7 @@ impl EdgeRules {
             .keeping()
             .iter()
             .for_each(|it| router.set_group(&groups::name(b"", it), false));
+
         let (topics, kept_size, queues) = &self.own;
         context
             .base

@@ -100,6 +100,7 @@ impl Edge {
             .chain(workers)
             .chain(writes)
             .filter(|(right, it)| is_outbox(it, local) && !terms.allowed(*right).covers(it));
+
         let topics = wanted
             .iter()
             .filter(|it| !terms.allowed(Right::Subscribe).overlaps(it));

@@ -73,6 +73,7 @@ impl Successor {
                 _ => return Err(Broken),
             }
         }
+
         let stream = sessions.stream(former).ok_or(Broken)?;
         if self.is_ready {
             topics.pause(stream);

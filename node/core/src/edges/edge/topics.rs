@@ -109,6 +109,7 @@ impl HeldTopics {
             }
             return std::mem::take(&mut self.is_open);
         }
+
         let outgoing = sessions.terms().map_or(WIDEST, |it| it.limits());
         let filter = Filter {
             rules: rules.hub(),
@@ -116,6 +117,7 @@ impl HeldTopics {
             incoming: WIDEST,
             outgoing,
         };
+
         let has_moved = self
             .move_on(context, sessions, filter)
             .inspect_err(|_| self.close(sessions));
@@ -131,6 +133,7 @@ impl HeldTopics {
         ) else {
             return has_changed;
         };
+
         topics
             .advance(context, stream, &self.wanted, filter)
             .inspect_err(|_| sessions.close(self.slot))
@@ -190,6 +193,7 @@ impl HeldTopics {
             context.report_gap(&self.wanted, topics.client());
             context.close(topics.client());
         }
+
         was_open || is_open
     }
 }

@@ -206,6 +206,7 @@ impl Uplink {
         if self.heard_at + self.pings.silence() <= context.now {
             return context.output(Output::CloseClient(connection));
         }
+
         let news = (backlog != self.reported).then_some(backlog);
         let pause = match news {
             Some(_) => BACKLOG_PING_AFTER,
@@ -222,6 +223,7 @@ impl Uplink {
                 &Packet::Ping(context.now.as_nanos() as u64, news),
             );
         }
+
         self.nodes.retain(|node, _| {
             let is_live = context.base.mesh().is_live(*node);
             if !is_live {

@@ -47,6 +47,7 @@ impl Uptimes {
         let mesh = context.base.mesh();
         let lead = readings.uptime - nanos(context.now);
         self.note(context, from.0, lead);
+
         for &(node, further) in readings.leads.iter().filter(|it| it.0 != mesh.me().0) {
             let known = self.lead_of(context, node);
             let may_improve = known.is_none() || !mesh.is_live(Instance(node));
@@ -54,6 +55,7 @@ impl Uptimes {
                 self.note(context, node, lead + further);
             }
         }
+
         let is_needed = |node| mesh.is_live(Instance(node)) || needed.contains(&Some(node));
         let mut ended = Vec::from_iter(self.leads().filter(|it| !is_needed(it.0)));
         // If too many ended processes are known, forget those that started first. All nodes then

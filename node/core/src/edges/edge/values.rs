@@ -194,10 +194,12 @@ impl EdgeValues {
                 _ => {}
             }
         }
+
         let nodes = context.base.mesh().live().len() + 1;
         self.mirror.set_guarded(nodes > 1 && self.is_watching);
         self.mirror
             .limit(context.base.rules.kept_size().saturating_mul(2 * nodes));
+
         let names = self.writes.read(context, rules, clock, is_online);
         self.following.note_written(&names);
         names

@@ -75,6 +75,7 @@ impl Edge {
             let count = base.router().client_waiting(client).messages;
             own.extend(self.wait_in_session(Item::Messages, slot, queued, count, now));
         }
+
         let (slot, (count, oldest)) = self.requests.waiting(now);
         own.extend(self.wait_in_session(Item::Requests, slot, 0..0, 0, now));
         own.extend(oldest.map(|age| self.wait(Item::Requests, Reason::Line, count, age)));
@@ -85,6 +86,7 @@ impl Edge {
         if let Some(news) = waits.shared.update(waits.own.clone(), now) {
             context.broadcast(&Notice::Waits(news));
         }
+
         let knows_waits = self.uplink.terms().is_some_and(|it| it.protocol >= 2);
         if let Some(connection) = waits.connection.filter(|_| knows_waits) {
             let mut all = waits.all(now);

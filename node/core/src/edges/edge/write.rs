@@ -73,6 +73,7 @@ impl Moment {
                 shown
             };
         }
+
         let ago = Saturating(self.measured_ago.unwrap_or(u64::MAX).into());
         for &Era { start, since, .. } in eras {
             let shown = start + uptime;
@@ -88,6 +89,7 @@ impl Moment {
                 time = since + Saturating((time - since).0.isqrt());
             }
         }
+
         Stamp::new(stamp_of(time)).max(Stamp::OLDEST.next())
     }
 }
@@ -149,6 +151,7 @@ fn task(message: &Bytes, stamp: impl Serialize) -> Grouped {
         put_header(&mut body, true, frame.len());
         body.extend_from_slice(frame);
     }
+
     body.extend_from_slice(&plain(message));
     Grouped {
         queue: OUTBOX,

@@ -186,6 +186,7 @@ impl Writes {
                 replaced.push(task.id);
                 continue;
             }
+
             topic.is_written |= write.stamp != WrittenAt::IfLost;
             self.ids.insert(write.id);
             self.unsent.insert(position, write.name.clone());
@@ -194,11 +195,13 @@ impl Writes {
                 .partition_point(|it| write.follows(it, context, clock));
             topic.unsent.insert(at, write);
         }
+
         let mut grown = BTreeSet::new();
         for (position, ..) in queues.outbox(&OUTBOX, self.committed).take_while(|it| it.1) {
             self.committed = position;
             grown.extend(self.unsent.get(&position).cloned());
         }
+
         for name in grown {
             self.compact(&name, is_online, &mut replaced);
         }
@@ -245,6 +248,7 @@ impl Writes {
                 self.next = position + 1;
                 continue;
             }
+
             // Stop sending until this node knows the uptime of the node that made the write,
             // because the stamp is computed from that uptime. A merge of the outbox's copies can
             // bring a node's writes here before that node has announced its uptime.
@@ -252,6 +256,7 @@ impl Writes {
             if !is_known && context.base.mesh().is_live(Instance(id.0)) {
                 return;
             }
+
             let write = topic.unsent.pop_front().expect("it was found");
             self.unsent.remove(&write.position);
             let mut time = write.time(eras);
@@ -268,6 +273,7 @@ impl Writes {
                     topic.latest = Some((time, write.clone()));
                 }
             }
+
             if topic.is_held || !fits(&write.message, terms.limits()) {
                 self.end(context, &write, Some(TOO_LARGE));
             } else if topic.postponed > 0 && topic.keep > 1 {
@@ -289,6 +295,7 @@ impl Writes {
         });
         self.take_deferred();
         self.postponed.sort_by_key(|it| it.0);
+
         let due = self.postponed.extract_if(.., |(time, write)| {
             let topic = &self.topics[&write.name];
             topic.sent == 0 || *time < topic.taken
@@ -350,6 +357,7 @@ impl Writes {
         let Some((time, write)) = self.sent.remove(&id) else {
             return;
         };
+
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
         topic.sent -= 1;
         match answer {

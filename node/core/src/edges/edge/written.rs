@@ -57,6 +57,7 @@ impl Profile {
                 kept.push(prefix.clone());
                 continue;
             }
+
             let mut is_needed = values.writes().has(prefix);
             for (name, age) in values.ages_within(prefix, now) {
                 match self.keep_for(name) {
@@ -68,6 +69,7 @@ impl Profile {
                     Some(_) => {}
                 }
             }
+
             kept.extend(is_needed.then(|| prefix.clone()));
         }
         if followed <= MAX_EXPIRING && self.count_expiring() < MAX_EXPIRING {

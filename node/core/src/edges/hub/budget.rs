@@ -74,6 +74,7 @@ impl Hub {
                 &it.owner().rule,
             )
         });
+
         let all = sessions.chain(self.connections.iter().map(|(id, it)| {
             let bytes = context.common.unwritten(*id).unwrap_or(0);
             (bytes, Buffer::Unwritten(*id), Some(*id), &it.rule)
@@ -83,6 +84,7 @@ impl Hub {
         if total <= context.common.settings.budget {
             return excess;
         }
+
         let mut rules: BTreeMap<_, Usage<Connections>> = BTreeMap::new();
         for (bytes, buffer, connection, rule) in all.filter(|it| it.0 > 0) {
             let rule = rules.entry(rule.as_ref().map(|it| &it.name)).or_default();
@@ -91,6 +93,7 @@ impl Hub {
             connection.bytes += bytes;
             rule.bytes += bytes;
         }
+
         while total > context.common.settings.budget
             && let Some(rule) = rules.values_mut().max_by_key(|it| it.bytes)
             && let Some(connection) = rule.parts.values_mut().max_by_key(|it| it.bytes)
@@ -101,6 +104,7 @@ impl Hub {
             total -= bytes;
             excess.push(buffer);
         }
+
         excess
     }
 }

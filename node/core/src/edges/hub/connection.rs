@@ -73,6 +73,7 @@ impl Connection {
         // hub lacks. Such an edge cannot report a clean shutdown, so the opposite assumption would
         // never be cleared.
         self.custody = (protocol < 3).then(Custody::default);
+
         let client: String = self.rule.iter().map(|it| &*it.name).collect();
         if !roster.has(&(name.clone(), client.clone())) {
             self.unknown_until = context.now + LOST_GROUPS_WITHIN;
@@ -144,6 +145,7 @@ impl Hub {
             self.roster.note(context, client, connection, true);
             self.custodies.confirm(connection, context.now);
         }
+
         for id in (connection.sessions.iter()).take_while(|_| connection.protocol < 2) {
             (self.sessions.get_mut(id).into_iter()).for_each(|it| it.note_heard(context.now));
         }

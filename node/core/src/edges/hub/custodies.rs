@@ -67,6 +67,7 @@ impl Custodies {
         let (Some(edge), Some(new)) = (&connection.edge, connection.custody) else {
             return;
         };
+
         let names = edge.aliases.iter().chain([&edge.name]);
         for name in names.filter(|_| new.founder.is_some()) {
             self.change((name.clone(), edge.client.clone()), |it| {
@@ -81,6 +82,7 @@ impl Custodies {
                 };
             });
         }
+
         self.confirm(connection, context.now);
         // If the edge shuts down with nothing left to send, tell the hub's other nodes at once. The
         // edge could restart empty and reach one of them before the next tick, and that node would
@@ -159,6 +161,7 @@ impl Custodies {
         {
             self.change(key, |it| it.named_until = Time::ZERO);
         }
+
         // Send the changed entries to the hub's other nodes. A node drops the entries of unknown
         // edges, but the list of edges was already sent earlier in this tick.
         let changed = std::mem::take(&mut self.changed);

@@ -37,6 +37,7 @@ impl Hub {
             let Some(client) = session.subscriber() else {
                 continue;
             };
+
             let offer = session.connection().and_then(|it| offers.get(&it));
             let offer = offer.unwrap_or(&no_offer);
             let mut wanted = demand.for_edge(client, session.owner().rule.as_deref());
@@ -49,6 +50,7 @@ impl Hub {
             if session.set_wanted(wanted) {
                 self.due.insert(*id);
             }
+
             if let (Some(connection), Some((client, wanted))) =
                 (session.connection(), session.wanted())
                 && !self.connections[&connection].holds_outbox(context.now)
@@ -95,6 +97,7 @@ impl Hub {
             let (Some(connection), Some(usage)) = (session.connection(), session.usage()) else {
                 continue;
             };
+
             for aggregate in used.remove(&connection).unwrap_or_default() {
                 usage.note_used(aggregate);
             }
@@ -102,6 +105,7 @@ impl Hub {
                 (rule.as_ref()).is_none_or(|it| it.allows(Right::Publish, aggregate))
             });
             usage.watch(permitted.cloned().collect());
+
             let offer = Offer {
                 aggregates: usage.watched().iter().cloned().collect(),
                 markers: usage.markers().collect(),
@@ -161,6 +165,7 @@ impl<'a> Demand<'a> {
                     .or_insert(is_single);
             }
         }
+
         for feed in rules.feeds() {
             prefixes.insert(Bytes::copy_from_slice(feed), false);
         }
@@ -253,6 +258,7 @@ impl<'a> Demand<'a> {
         if let Some(shortened) = self.shortened.get(&name) {
             return Rc::clone(shortened);
         }
+
         let allowed = allowed(rule, Right::Publish);
         let mut found = Vec::new();
         for right in allowed.iter() {
@@ -265,11 +271,13 @@ impl<'a> Demand<'a> {
                     .take_while(|it| it.0.starts_with(right)),
             );
         }
+
         self.work += found.len();
         let is_shared = found.len() > MAX_PREFIXES;
         found.retain(|(prefix, is_single)| {
             is_shared || !**is_single || !self.router.subscribes(client, prefix)
         });
+
         let wanted = Prefixes::from_iter(found.into_iter().map(|it| it.0.clone()));
         let wanted = Rc::new(wanted.limited(MAX_PREFIXES).and(&allowed));
         self.shortened

@@ -63,14 +63,17 @@ impl Handover {
             *self = Self::Running;
             has_changed = true;
         }
+
         if matches!(self, Self::Over) {
             return Ok(false);
         }
         has_changed |= topics.advance(context, stream, wanted, filter)?;
+
         let router = &mut context.base.patterns.router;
         if topics.take_passed().is_some() || stream.is_moving() && !router.expects_moves() {
             return Err(Broken);
         }
+
         if matches!(self, Self::Running) && stream.is_moving() {
             *self = Self::Flushing(router.request_flush());
         }
@@ -80,6 +83,7 @@ impl Handover {
         {
             *self = Self::Sending(router.shut_gate(client).ok_or(Broken)?);
         }
+
         // Finish the move by telling the edge up to where this node has forwarded messages. That
         // must follow the last message. If the uplink session still has room, no message is left,
         // because it would have been sent above.

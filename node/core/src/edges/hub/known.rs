@@ -179,6 +179,7 @@ impl Known {
         if self.values.is_empty() || self.survey.is_some() {
             return Ok(chunk.clone());
         }
+
         let mut crossing = Vec::new();
         let name = |span: &Span| name_of(span, chunk);
         for run in self.read(chunk, now)?.chunk_by(|a, b| name(a) == name(b)) {
@@ -206,9 +207,11 @@ impl Known {
                 }
                 Some((_, State::Sent)) | None => {}
             }
+
             let end = run[run.len() - 1].range().end;
             crossing.extend_from_slice(&chunk[run[first].range().start..end]);
         }
+
         Ok(crossing.into())
     }
 

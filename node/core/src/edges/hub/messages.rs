@@ -156,6 +156,7 @@ impl Messages {
                 && self.publish(context, stream, rules, published)
             {}
         }
+
         loop {
             for ids in self
                 .take_published(published, context.now)
@@ -278,12 +279,14 @@ impl Messages {
         let (Some((_, demand)), Some(receivers)) = (&self.demand, &mut self.receivers) else {
             return;
         };
+
         let next = self.waiting.front().map(|it| &it.topic[..]);
         let is_split = context.base.mesh().may_hide_clients();
         receivers.count_wait(next, is_split, published.waited(), context.now);
         if std::mem::take(&mut self.is_demand_new) {
             receivers.set_demand(demand, published.waited(), context.now);
         }
+
         if stream.has_room()
             && let Some(news) = receivers.take_news()
         {
@@ -322,6 +325,7 @@ impl Messages {
         else {
             return false;
         };
+
         let topic = &message.topic[..];
         let rest = &message.rest[..];
         let is_value = rules.keep_of(topic) > 0 || rules.is_feed(topic);
@@ -345,6 +349,7 @@ impl Messages {
             {
                 return false;
             }
+
             let rights = base.clients.rights_mut();
             let name = encode(&message.id);
             let mut key = rights.message_key(client, b"$zmesh.uplink", &name);
@@ -354,6 +359,7 @@ impl Messages {
                 // topic's owner lowers to the current time.
                 key = WriteStamp::LATEST.put_into(key);
             }
+
             base.clients.pacing.note_write(client, context.now);
             let router = &mut base.patterns.router;
             router.set_sibling(client, Some(*subscriber));
@@ -367,6 +373,7 @@ impl Messages {
                 context.now,
             );
         }
+
         self.unanswered.push_back(Unanswered {
             message,
             is_value,

@@ -56,6 +56,7 @@ impl Presence {
         let key = (contact.name.clone(), contact.client.clone());
         let uplinks = self.names.entry(key.clone()).or_default();
         self.count -= usize::from(uplinks.remove(&contact.uplink).is_some());
+
         if !contact.lasts.is_zero() && self.count < MAX_CONTACTS {
             let until = now.saturating_add(contact.lasts);
             uplinks.insert(

@@ -97,10 +97,12 @@ impl Proxy {
                 _ => return Err(Broken),
             }
         }
+
         if stream.is_moving() {
             let queues = &mut context.base.patterns.queues;
             queues.handle_moving(client, context.now);
         }
+
         while stream.has_room() {
             let Some(frame) = self.held.take().or_else(|| self.take(context)) else {
                 if self.is_retiring && context.base.is_idle(client) && stream.has_empty_lanes() {
@@ -123,6 +125,7 @@ impl Proxy {
             }
             stream.send(&frame);
         }
+
         Ok(())
     }
 

@@ -46,6 +46,7 @@ impl Pushes {
                 .map(|(id, answer)| postcard::from_bytes(id).ok().filter(|_| answer.is_ok()));
             stream.send(&Frame::Pushed(ids.collect::<Option<_>>().ok_or(Broken)?));
         }
+
         while stream.has_frame()
             && context.base.may_read(self.client)
             && let Some(frame) = stream.take()?
@@ -59,6 +60,7 @@ impl Pushes {
                 }
                 _ => return Err(Broken),
             };
+
             // End the uplink session if a task violates the edge's rights or the hub's limits. The
             // edge was told both, so such a task is a protocol error.
             let is_allowed = owner
@@ -73,6 +75,7 @@ impl Pushes {
             if !is_allowed || wrong_queue_name(&queue).is_some() || !tasks.iter().all(is_sound) {
                 return Err(Broken);
             }
+
             let pushes = tasks
                 .into_iter()
                 .map(|it| push(&queue, it, transit))
@@ -83,6 +86,7 @@ impl Pushes {
                 .queues
                 .handle_acked_pushes(self.client, pushes, context.now);
         }
+
         Ok(())
     }
 

@@ -115,6 +115,7 @@ impl Receivers {
         let mut before = std::mem::take(&mut self.present);
         let dated = |name: &Bytes| (name.clone(), before.remove(name).unwrap_or(now));
         self.present = demand.iter().map(dated).collect();
+
         for (name, since) in &before {
             if groups::parts(name).is_some() && self.told.contains(name) {
                 self.gone.push(name.clone());
@@ -135,6 +136,7 @@ impl Receivers {
                 );
             }
         }
+
         self.wanted = prefixes_in(demand);
         self.once_wanted = self.once_wanted.or(&self.wanted).limited(MAX_PREFIXES);
         self.absent.retain(|name, absence| {
@@ -162,6 +164,7 @@ impl Receivers {
         if step < MIN_WAIT_STEP {
             return;
         }
+
         self.counted_until = now;
         self.held = match next.is_some_and(|it| self.awaits_subscriber(it)) {
             true => self.held + step,
@@ -170,6 +173,7 @@ impl Receivers {
         if earlier.0.len() > MAX_WAITS {
             earlier.0.clear();
         }
+
         let may_end = self.opened_at + MIN_RECEIVER_WAIT <= now;
         let mut over = Vec::new();
         for (name, absence) in &mut self.absent {
@@ -185,6 +189,7 @@ impl Receivers {
                 earlier.0.insert(absence.key, absence.waited);
             }
         }
+
         if !over.is_empty() {
             self.give_up(over);
         }

@@ -102,6 +102,7 @@ impl Requests {
         if std::mem::take(&mut self.is_resumed) && self.is_stale(context, stream) {
             return Err(Broken);
         }
+
         let limits = context.common.settings.limits;
         // Read the edge's frames until it has too many open requests at the hub. Ignore that limit
         // while the hub awaits replies from the edge, because they arrive in the same byte stream.
@@ -123,10 +124,12 @@ impl Requests {
                 _ => return Err(Broken),
             }
         }
+
         // An edge that moves offers its services at its next node.
         if stream.is_moving() || self.is_retired {
             self.serve(context, owner, BTreeMap::new());
         }
+
         let has_room = stream.has_room();
         self.send(context, stream);
         if has_room {
@@ -137,6 +140,7 @@ impl Requests {
                 stream.send_by_length(&Frame::Reply(id, reply));
             });
         }
+
         Ok(())
     }
 
@@ -161,10 +165,12 @@ impl Requests {
                     }));
                 });
             }
+
             for request in requests {
                 let until = context.base.services().deadline_at(*worker, &request.id);
                 self.given.add(request, *worker, until, context.now);
             }
+
             let stays = *credit > 0 || context.base.services().in_flight_of(*worker) > 0;
             if !stays {
                 self.given.take_sent(|it| it == worker);

@@ -125,6 +125,7 @@ impl Roster {
         let Some(edge) = &connection.edge else {
             return;
         };
+
         // Record the uplink under each alias of the edge, and last under its real name. The real
         // name can also be among the aliases, and must not end up marked as an alias.
         for name in edge.aliases.iter().chain([&edge.name]) {
@@ -139,10 +140,12 @@ impl Roster {
             };
             self.presence.note(contact, context.now);
         }
+
         // The edge's next node keeps its row from now on.
         if connection.departure == Departure::Moved {
             return;
         }
+
         self.changed
             .insert((edge.name.clone(), edge.client.clone()));
         let edge = KnownEdge {
@@ -179,6 +182,7 @@ impl Roster {
             row.edge = edge;
             row.until = until;
         }
+
         if self.edges.len() > MAX_EDGES {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
             self.edges
@@ -235,6 +239,7 @@ impl Roster {
                 (true, false) => row.report(context, EdgeChange::Offline),
                 _ => {}
             }
+
             if is_shared && !row.was_shared {
                 row.report(context, EdgeChange::Duplicate);
             }

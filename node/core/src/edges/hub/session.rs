@@ -144,6 +144,7 @@ impl Session {
             Part::Proxy(_) => (Item::Tasks, None, (0, None)),
             _ => return None,
         };
+
         let queued = subscriber.map_or(0..0, |it| base.router().client_positions(it));
         let age = self.lag.sample(queued, &self.stream, now).max(oldest)?;
         Some(Wait {
@@ -350,6 +351,7 @@ impl Session {
                 has_changed = messages.needs_review();
             }
         }
+
         while let Some(step) = self
             .stream
             .poll(context.common.settings.compresses, context.now)

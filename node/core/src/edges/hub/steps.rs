@@ -61,14 +61,17 @@ impl Hub {
             Kind::Topics(epoch) | Kind::NextTopics(epoch) => Some(epoch),
             _ => None,
         };
+
         let mut session = Session::open(context, owner, kind, client)?;
         if context.now < connection.unknown_until {
             session.expect_lost_groups();
         }
+
         let carrier = epoch.zip(session.subscriber());
         self.review.is_needed |= session.carries_messages();
         self.sessions.insert(id, session);
         connection.sessions.insert(id);
+
         if let Some((epoch, carrier)) = carrier {
             connection.next_topics = context.now + TOPICS_REOPEN_AFTER;
             connection.edge_id = Some(epoch.edge);
@@ -82,6 +85,7 @@ impl Hub {
             self.end_fenced(context, fenced);
             self.note_change();
         }
+
         Ok(())
     }
 
@@ -133,6 +137,7 @@ impl Hub {
             }
             (_, None) => return Err(Broken),
         }
+
         self.due.insert(id);
         Ok(())
     }

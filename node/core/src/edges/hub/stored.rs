@@ -49,6 +49,7 @@ impl Hub {
         {
             return;
         }
+
         let entries = self.roster.versions().map(|(key, version)| {
             encode(&StoredEdge {
                 name: key.0.clone(),

@@ -95,6 +95,7 @@ impl HubValues {
             Some(at) if at != steady.since() => return Err(Broken),
             Some(_) => {}
         }
+
         while stream.has_frame()
             && self.may_write(context)
             && let Some(frame) = stream.take()?
@@ -127,6 +128,7 @@ impl HubValues {
                 _ => return Err(Broken),
             }
         }
+
         let is_partial = context.base.mesh().coverage() == Coverage::Partial;
         context.read(self.publisher, |message| {
             let (id, mut answer) = answer_in(message);
@@ -220,12 +222,14 @@ impl HubValues {
         if self.writes.insert(id, digest).is_some() {
             return Err(Broken);
         }
+
         if let Some(following) = &mut self.following {
             following.note_write(name_of(&span, message))?;
         }
         if !stamp.is_if_lost() {
             self.by_message.insert(digest, id);
         }
+
         let topic = span.topic(message);
         let rest = &message[span.topic_end as usize..];
         let shared = &mut context.base.context;
@@ -281,6 +285,7 @@ impl HubValues {
                 start = range.end;
             }
         }
+
         if start < chunk.len() {
             stream.send(&Frame::Messages(chunk.slice(start..)));
         }

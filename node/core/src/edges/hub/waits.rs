@@ -92,6 +92,7 @@ impl Hub {
         if now < waits.next_sample {
             return;
         }
+
         waits.next_sample = now + WAIT_SAMPLE_EVERY;
         waits
             .connections
@@ -100,6 +101,7 @@ impl Hub {
             waits.next_sweep = now + WAIT_SWEEP_EVERY;
             waits.edges.retain(|key, _| self.roster.has(key));
         }
+
         let mut news = Vec::new();
         for (client, connection) in &self.connections {
             let Some(edge) = &connection.edge else {
@@ -118,6 +120,7 @@ impl Hub {
                 news.extend(waits.update(edge, all, now));
             }
         }
+
         if !news.is_empty() {
             context.broadcast(&Notice::EdgeWaits(news));
         }

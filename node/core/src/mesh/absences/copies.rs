@@ -27,6 +27,7 @@ impl Absences {
                 false => Copies::Unknown,
             };
         };
+
         let one = &process.record;
         let is_final = one.fate.is_accepted && !one.may_return();
         let mut partners = self.live().map(|it| &it.record);
@@ -62,6 +63,7 @@ impl Absences {
         names.extend(self.doubted.iter().chain(&self.emptied).cloned());
         names.extend(self.replaced.accept_loss());
         names.extend(self.accept_outdated());
+
         for it in self.processes.values_mut() {
             let record = &it.record;
             names.extend(record.is_loss_open().then(|| record.name().into()));
@@ -71,6 +73,7 @@ impl Absences {
             }
             it.was_awaited &= !names.contains(it.record.name());
         }
+
         self.own.accept_loss();
         self.seeds = Some(Default::default());
         Vec::from_iter(names)

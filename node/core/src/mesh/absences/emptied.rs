@@ -113,6 +113,7 @@ impl Absences {
             }
             process.cut = cut;
         }
+
         self.follow_successions(mesh, &newly_lost, now);
         self.follow_restart(mesh, now);
         for it in self
@@ -147,6 +148,7 @@ impl Absences {
             let standbys = peers.map(|it| mesh.sites.standby(it.record.process));
             (standbys.chain(own)).any(|it| it != Some(Standby::Weightless))
         };
+
         let is_lost = |process: &&Process| {
             let one = &process.record;
             let is_only_remembered = !process.is_listed && one.statement.version == 0;
@@ -156,6 +158,7 @@ impl Absences {
                 && one.fate.successor.is_some_and(|it| it != Stored::Intact)
                 && is_owner(one.name())
         };
+
         let lost = self.processes.values().filter(is_lost);
         let names = BTreeSet::from_iter(lost.clone().map(|it| it.record.name()));
         if names.len() > usize::from(mesh.needs_replica())

@@ -75,6 +75,7 @@ impl Absences {
         let retired = retired.filter(|it| name.is_empty() || it.0 == name);
         let mut lineage = self.evidence.lineage.clone();
         lineage.retain(|it| name.is_empty() || it == name);
+
         // Tell the peer that other disks have a member's data only if this node still vouches for
         // that. `attested` dates from this node's last statement, so it may be outdated.
         let mut vouches = self.own.attested.vouches.clone();

@@ -74,6 +74,7 @@ impl Absences {
         let Some(attestation) = &process.attestation else {
             return;
         };
+
         let statement = &process.record.statement;
         let ours = &mut self.evidence.lineage;
         let theirs = &attestation.lineage;
@@ -89,6 +90,7 @@ impl Absences {
                 ours.met.insert(name, OUTDATED);
             }
         }
+
         let is_outdated = is_theirs_outdated
             || self.own.stored() == Stored::Intact
                 && theirs.outdates(&self.own.statement().name, ours);

@@ -69,6 +69,7 @@ impl Absences {
             mut outdated,
         } = std::mem::take(&mut self.replaced);
         outdated.take_if(|it| it.1 <= now);
+
         let covered = self
             .away()
             .filter(|it| it.fate.is_covered() && !it.fate.is_witnessed);
@@ -78,6 +79,7 @@ impl Absences {
             let processes = unseen.entry(it.name().to_owned()).or_default();
             processes.insert(it.process);
         }
+
         // A member in its first run also has a new folder. If a restarted peer has missed it, the
         // member answers that it has never stopped, which can arrive after the warning has begun.
         let is_cleared = |name: &str| {
@@ -94,6 +96,7 @@ impl Absences {
                     .or_insert(Some((it.name().into(), now + ABSENCE_REPORTED_FOR)));
             }
         }
+
         named.retain(|process, warning| {
             warning.take_if(|it| it.1 <= now || is_cleared(&it.0));
             warning.is_some() || self.processes.contains_key(process)

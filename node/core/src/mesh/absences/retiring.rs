@@ -26,6 +26,7 @@ impl Absences {
         let Some(process) = self.processes.get(&peer) else {
             return;
         };
+
         // Remember that the peer has drained, so that no restart waits for it. Skip this if this
         // node drains too, or if a member has no disk. The peer then parks its copies on its own
         // disk, which may still be needed.
@@ -42,6 +43,7 @@ impl Absences {
             retired.drain(..retired.len().saturating_sub(MAX_RETIRED));
             self.evidence.is_last = mesh.current().all(|it| self.evidence.is_retired(it));
         }
+
         let witness = process.attestation.as_ref().filter(|it| it.has_recalled);
         if let Some((witness, drained)) = witness.zip(self.drained_predecessor)
             && witness.retired.contains(&Instance(drained))

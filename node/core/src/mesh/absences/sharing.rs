@@ -61,6 +61,7 @@ impl Absences {
             if is_full && !self.processes.contains_key(&id) {
                 continue;
             }
+
             let it = self.processes.entry(id).or_insert(Process::of(id));
             // A newer statement shows that the process has run since it seemed gone. Its former
             // absence must not count towards giving up its data.
@@ -73,21 +74,25 @@ impl Absences {
                 it.is_current |= it.away.is_some() && mesh.gap_of(id) != Some(Gap::Pause);
                 continue;
             }
+
             it.shared.get_or_insert(0);
             if !mesh.is_live(id) && it.record.statement.version == record.statement.version {
                 it.away = Some((now, it.age(now).max(age)));
             }
+
             if (it.record.statement.version, it.record.fate)
                 != (record.statement.version, record.fate)
             {
                 it.share(&mut self.changes);
             }
         }
+
         if let Some(sender) = self.processes.get_mut(&from) {
             sender.attestation = attestation;
         }
         self.compare_folders(from, now);
         self.review_retired(mesh, from);
+
         // A restarted sender may report this node as absent, because its disk lists members only by
         // name. Dismiss that report if it can only mean this running process: this process has met
         // the sender's previous process, and knows of no earlier process of its own node. "Met"
@@ -149,6 +154,7 @@ impl Absences {
         if self.is_superseded {
             return;
         }
+
         self.unmet = missing.iter().cloned().collect();
         let live = self.live().map(|it| &it.record.statement);
         let emptied = live.filter(|it| it.stored != Stored::Intact && names.contains(&it.name));
@@ -158,6 +164,7 @@ impl Absences {
         // it cannot tell whether an earlier folder had any data.
         let has_lost_data = matches!(self.own.stored(), Stored::Empty | Stored::Lost);
         all.extend(has_lost_data.then(|| (self.own.statement().name.clone(), true)));
+
         for (name, had_disk) in all {
             let id = remembered_process(&name, self.drained_predecessor);
             let it = self.processes.entry(id).or_insert(Process::of(id));

@@ -210,6 +210,7 @@ impl Absences {
             overdue: BTreeSet::new(),
         };
         new.released.extend(self.is_unused().then_some(mesh.me));
+
         let is_wide = !unreleased.is_empty() || (reach, is_empty) != (new.reach, new.is_empty);
         let may_narrow =
             mesh.has_successor() && (is_wide || self.own.was_alone || self.own.is_merging);
@@ -223,6 +224,7 @@ impl Absences {
             self.own.is_merging = false;
             new.released.extend(unreleased.into_iter().map(|it| *it.0));
         }
+
         let is_source = self
             .live()
             .any(|it| it.record.statement.sources.contains(&mesh.me));

@@ -36,6 +36,7 @@ impl Absences {
         if self.own.stored() == Stored::NoDisk {
             return attestation;
         }
+
         let open = self.away().filter(|it| self.is_open(it));
         let open = BTreeSet::from_iter(open.map(|it| it.name().to_owned()));
         let mut vouched = std::mem::take(&mut self.evidence.vouched);
@@ -46,6 +47,7 @@ impl Absences {
             });
             vouched.extend(Vec::from_iter(new.map(|it| it.record.name().to_owned())));
         }
+
         for it in self.processes.values() {
             // Stop vouching that a member's data is on other disks if it may have data without a
             // replica. Ignore a process that has restarted with an empty disk, because it tells
@@ -57,6 +59,7 @@ impl Absences {
                 vouched.remove(it.record.name());
             }
         }
+
         for it in self.live().filter(|it| it.record.statement.version > 0) {
             // Stop vouching that a member's data is on other disks if any peer refuses to vouch for
             // that. The refusal then stays in effect even if that peer disappears.
@@ -68,6 +71,7 @@ impl Absences {
                 vouched.remove(name);
             }
         }
+
         let others = open.iter().filter(|it| **it != self.own.statement().name);
         attestation.vouches = others
             .map(|it| (it.clone(), vouched.contains(it)))

@@ -209,12 +209,14 @@ fn stand_by(context: &mut Context, client: ClientId) {
     let Some(readings) = context.catching_up.clients.get_mut(&client) else {
         return;
     };
+
     let progress = context.clients.progress(client);
     let before = readings.len();
     readings.retain(|prefix, _| !progress.is_some_and(|it| it.has_read(prefix)));
     if readings.len() < before {
         context.refresh.note_read_elsewhere(client);
     }
+
     for (prefix, reading) in readings.iter_mut() {
         if reading.is_ready {
             reading.reader = Reader::new(prefix.clone(), PartitionSet::all());
@@ -222,6 +224,7 @@ fn stand_by(context: &mut Context, client: ClientId) {
         }
         reading.is_again = true;
     }
+
     if let Some(state) = context.clients.get_mut(client) {
         state.missed_mut().record_written();
     }
@@ -305,12 +308,14 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     if !has_room(context, client) {
         return;
     }
+
     let nodes = context.peers.awaited().map(|it| it.instance());
     let nodes: Vec<Instance> = nodes.chain([context.me]).collect();
     let catching_up = &mut context.catching_up;
     let Some(readings) = catching_up.clients.get_mut(&client) else {
         return;
     };
+
     let kind = match context.snapshots.is_watcher(client) {
         true => FetchKind::Snapshot,
         false => FetchKind::Subscription,

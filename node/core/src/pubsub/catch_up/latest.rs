@@ -208,6 +208,7 @@ impl Latest {
                 std::mem::replace(known, Value { partition, ..value }).digest,
             ));
         }
+
         let shared: TopicName = name.into();
         self.by_partition.insert((partition, shared.clone()));
         self.names.insert(shared.clone());

@@ -166,6 +166,7 @@ impl Missed {
                     self.insert(key, gap);
                 }
             }
+
             self.note_message(key, last);
         });
     }
@@ -294,6 +295,7 @@ impl Missed {
                 bytes += gap.bytes;
             }
         }
+
         let later = self.whole.iter().filter(|it| *it >= from);
         let whole = later.chain(self.whole.iter().take_while(|it| *it < from));
         for partition in whole.take(WHOLE_AT_ONCE) {

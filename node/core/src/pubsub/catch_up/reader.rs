@@ -73,10 +73,12 @@ impl Reader {
             // unread partitions by now.
             to = nodes.collect();
         }
+
         if is_lost {
             self.patience *= 2;
         }
         self.more.extend(to.iter().filter(|node| !may_ask(**node)));
+
         let ask = |node| {
             *last_id = last_id.next();
             self.asked.entry(node).or_default().push(*last_id);
@@ -88,6 +90,7 @@ impl Reader {
             };
             (node, fetch)
         };
+
         let allowed = to.into_iter().filter(|node| may_ask(*node));
         allowed.map(ask).collect()
     }
@@ -158,12 +161,14 @@ impl Reader {
                 read.remove(partition);
             }
         }
+
         if let Some(ids) = self.asked.get_mut(&from) {
             ids.retain(|id| *id > page.id);
             if ids.is_empty() {
                 self.asked.remove(&from);
             }
         }
+
         self.active_at = Some(now);
         self.pending.subtract(&read);
         // Ask the sender for its next page only if a partition of this page was accepted. If none

@@ -242,12 +242,14 @@ pub(crate) fn handle_tick(context: &mut Context) {
     if !awaits_old_messages(context) {
         context.refresh.calm_at = context.now;
     }
+
     let refresh = &mut context.refresh;
     if refresh.retry_at <= context.now {
         let deferred = std::mem::take(&mut refresh.deferred);
         refresh.doubt(deferred.iter());
         refresh.retry_at = context.now + STALE_PAGE_RETRY_EVERY;
     }
+
     let clients = context.clients.iter_mut();
     let behind = clients.filter_map(|(id, client)| {
         if !context.catching_up.contains(*id) {
@@ -256,6 +258,7 @@ pub(crate) fn handle_tick(context: &mut Context) {
         client.report_missed();
         (!client.queue().missed.is_empty()).then_some(*id)
     });
+
     let behind: BTreeSet<ClientId> = behind.collect();
     context.refresh.waiting.retain(|id, _| behind.contains(id));
     for client in behind {
@@ -307,11 +310,13 @@ fn choose(context: &mut Context, id: ClientId) -> bool {
     let Some(client) = context.clients.get_mut(id) else {
         return false;
     };
+
     let is_reading = context.now.saturating_sub(client.read_at()) <= TICK;
     let queue = client.queue();
     if must_wait || queue.refill_bytes() > 0 || !is_reading && !queue.is_empty() {
         return false;
     }
+
     let waiting = context.refresh.waiting.entry(id).or_default();
     if !std::mem::take(&mut waiting.was_full) {
         let start = queue.start();
@@ -331,17 +336,20 @@ fn ask(context: &mut Context) {
     };
     let waiting = refresh.waiting.values().filter(|it| !it.was_full);
     waiting.for_each(|it| wanted.extend(it.partitions.iter()));
+
     let open = refresh.requests.values();
     open.for_each(|it| wanted.extend(it.partitions.iter()));
     if wanted.is_empty() || !context.has_joined {
         return;
     }
+
     let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();
     for partition in wanted.iter() {
         if let Some(owner) = partition.checked().and_then(|it| context.ring.owner(it)) {
             owners.entry(owner).or_default().insert(partition);
         }
     }
+
     for (owner, partitions) in owners {
         if knows_subscriptions(context, owner) {
             request(context, owner, partitions);
@@ -363,6 +371,7 @@ fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
     let Some(prefix) = refresh.prefix.clone() else {
         return;
     };
+
     let mut unsure = refresh.unsure.and(&partitions);
     let patience = match refresh.requests.get(&owner) {
         Some(open) if now < open.sent_at + open.patience => return,
@@ -374,6 +383,7 @@ fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
     };
     refresh.unsure.subtract(&partitions);
     refresh.sent += 1;
+
     let fetch = Fetch {
         id: FetchKind::Refresh.id(refresh.sent),
         prefix,

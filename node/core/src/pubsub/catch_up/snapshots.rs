@@ -103,11 +103,13 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
             context.snapshots.doubt(client);
             continue;
         }
+
         let Watcher { phase, next_at, .. } = context.snapshots.watchers[&client];
         let is_busy = context.catching_up.contains(client) || unread_bytes(context, client) > 0;
         if is_busy || context.now < next_at || context.clients.stands_by(client) {
             continue;
         }
+
         if phase == Phase::Complete {
             if take_skipped_value(context, client) {
                 // Schedule another snapshot. Another node has delivered a value to this watcher,
@@ -200,6 +202,7 @@ pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8
             .into();
         segment = Segment { bytes, messages: 2 };
     }
+
     let has_tenure = context
         .clients
         .progress(client)
@@ -263,6 +266,7 @@ fn enter(context: &mut Context, client: ClientId, phase: Phase) {
     let Some(watcher) = context.snapshots.watchers.get_mut(&client) else {
         return;
     };
+
     let doubled = (2 * watcher.backoff).clamp(TICK, MAX_SNAPSHOT_BACKOFF);
     let (word, pause, backoff) = match phase {
         Phase::Reading => (BEGIN, Time::ZERO, watcher.backoff),
@@ -273,6 +277,7 @@ fn enter(context: &mut Context, client: ClientId, phase: Phase) {
     watcher.phase = phase;
     watcher.next_at = context.now + pause;
     watcher.backoff = backoff;
+
     let progress = context.clients.progress(client);
     if progress.is_none_or(|it| it.has_tenure()) {
         queue(context, client, system::current(word), None);

@@ -88,6 +88,7 @@ impl ExpiredGroups {
         if self.names.is_empty() || self.seen.replace(version) == Some(version) {
             return changes;
         }
+
         let lengths = BTreeSet::from_iter(nodes.beginning_with(GROUP).iter().map(Vec::len));
         let mut room = MOST_EXPIRED.saturating_sub(self.missing().count());
         for (name, is_missing) in &mut self.names {
@@ -105,6 +106,7 @@ impl ExpiredGroups {
                 room -= 1;
             }
         }
+
         changes
     }
 }

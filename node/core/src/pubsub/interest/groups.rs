@@ -117,6 +117,7 @@ impl Groups {
         if !self.refresh(nodes) {
             return grouped;
         }
+
         self.index.trim();
         for span in spans {
             let topic = span.topic(chunk);
@@ -129,6 +130,7 @@ impl Groups {
                 }));
             }
         }
+
         grouped
     }
 
@@ -146,6 +148,7 @@ impl Groups {
             names,
             ..
         } = &*self;
+
         let by_group = index
             .ids(set)
             .chunk_by(|one, next| groups[*one as usize] == groups[*next as usize]);

@@ -79,10 +79,12 @@ impl PrefixIndex {
         let Ok(index) = ids.get().binary_search(&id) else {
             return false;
         };
+
         ids.get_mut().remove(index);
         if ids.get().is_empty() {
             ids.remove();
         }
+
         if let Some(count) = self.lengths.get_mut(&prefix.len()) {
             *count -= 1;
             if *count == 0 {
@@ -160,6 +162,7 @@ impl PrefixIndex {
         let mut ids = self.collect(key);
         ids.sort_unstable();
         ids.dedup();
+
         let set = match self.ids_of_sets.get(&ids[..]) {
             Some(set) => *set,
             None => {

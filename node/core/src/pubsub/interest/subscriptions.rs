@@ -102,6 +102,7 @@ impl Subscriptions {
         if !self.has_room_for(context, client, prefix) {
             return Err(SubscribeError::TooMany);
         }
+
         // Ignore the reserved prefixes by which nodes announce groups and named clients to each
         // other. No topic begins with them, and a client must not join a group or take a name by
         // subscribing to one.
@@ -122,6 +123,7 @@ impl Subscriptions {
             }
             return Ok(());
         }
+
         if context.orders.may_have_state(prefix) {
             context.catching_up.begin(client, prefix);
             context.refresh.include(prefix);
@@ -133,6 +135,7 @@ impl Subscriptions {
             let none = BTreeSet::new();
             refresh::note_unread(context, client, prefix, &all, &none);
         }
+
         self.hold(context, client, prefix);
         Ok(())
     }
@@ -249,6 +252,7 @@ impl Subscriptions {
             if !is_reserved(&ready.prefix) {
                 context.unknown_interest.note_subscriber(level, context.now);
             }
+
             let took = context.now.saturating_sub(ready.since);
             context.outputs.push_back(Output::SubscriptionReady(took));
 

@@ -123,6 +123,7 @@ impl NamedClient {
         if !self.is_leaving {
             return None;
         }
+
         let reachable = |it: &(&Instance, &Other)| is_reachable(context, *it.0);
         let others: Vec<&Other> = self
             .others
@@ -133,6 +134,7 @@ impl NamedClient {
         if others.is_empty() {
             return Some(End::Alone);
         }
+
         let client = context.clients.get(self.client);
         let version = client.and_then(Client::has_delivered_all);
         let is_done = version.is_some_and(|version| {
@@ -212,6 +214,7 @@ impl NamedClient {
             });
             others.insert(peer.instance(), other);
         }
+
         self.others = others;
         self.has_rivals |= self.others.len() > 1;
         if was_alone
@@ -236,6 +239,7 @@ impl NamedClient {
                 other.is_due = true;
             }
         }
+
         self.is_silent &= self.stuck_for(context) > Time::ZERO;
         let is_vacant = match self.tenure.node {
             Some(node) if node == me => false,
@@ -249,10 +253,12 @@ impl NamedClient {
         if takes_over || !is_vacant {
             self.vacancy = None;
         }
+
         let is_mine = self.tenure.node == Some(me);
         if is_mine {
             self.update_recheck(context);
         }
+
         let is_active = is_mine && self.recheck_since.is_none();
         let is_elsewhere = self.tenure.node.is_some_and(|it| it != me);
         let mut has_news = false;
@@ -263,6 +269,7 @@ impl NamedClient {
             }
             has_news = progress.set_active(is_active) || !is_mine && progress.end_term();
         }
+
         let client = context.clients.get(self.client);
         if has_news || !is_active && client.is_some_and(Client::is_only_here) {
             context.outputs.push_back(Output::Client(self.client));
@@ -277,11 +284,13 @@ impl NamedClient {
         if self.may_succeed_another(context) {
             catching_up::read_again(context, self.client);
         }
+
         let clock = (context.clock_start).saturating_add(context.now.as_nanos() as u64);
         if let Some(progress) = context.clients.progress_mut(self.client) {
             progress.forget_written();
             progress.begin_term(clock);
         }
+
         invariant("a leaving node takes over no client", || !self.is_leaving);
         self.tenure = self.tenure.next(Some(context.me));
         self.recheck_since = self.has_rivals.then_some(context.now);
@@ -331,6 +340,7 @@ impl NamedClient {
                 other.returned_at = peer.status().returned_at;
             }
         }
+
         if must_recheck {
             return self.recheck(now);
         }
@@ -369,6 +379,7 @@ impl NamedClient {
         let is_older = age == Age::Older;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
+
         let was_mine = self.tenure.node == Some(context.me);
         let mut crossed = Vec::new();
         if let Some(progress) = context.clients.progress_mut(self.client) {
@@ -385,6 +396,7 @@ impl NamedClient {
                 }
             }
         }
+
         if was_mine && self.wins_tie(state.tenure, from, age) {
             self.tenure = state.tenure.next(Some(context.me));
             self.report_to_all();
@@ -393,10 +405,12 @@ impl NamedClient {
             // then meant for an earlier connection of the client, whose queue is gone.
             self.give_up(state.tenure, context.me);
         }
+
         let may_continue = was_mine && self.tenure.node.is_none_or(|it| it == context.me);
         if may_continue && let Some(client) = context.clients.get_mut(self.client) {
             client.missed_mut().add_whole(crossed);
         }
+
         let is_behind = state.tenure < self.tenure;
         if let Some(other) = self.others.get_mut(&from) {
             if since + TAKEOVER_ANSWER_TIMEOUT < other.since
@@ -432,10 +446,12 @@ impl NamedClient {
             it.received.after(other.reported, most)
         });
         other.reported = reported;
+
         let is_due = std::mem::take(&mut other.is_due);
         if !is_due && received.is_empty() {
             return None;
         }
+
         Some(ClientState {
             name: name.to_vec(),
             tenure: self.tenure,

@@ -316,6 +316,7 @@ impl Progress {
         if position.is_some() {
             self.waiting.pop_front();
         }
+
         let segment = match position {
             Some((stream, position)) => self.without_received(segment, stream, position),
             None => segment,
@@ -323,6 +324,7 @@ impl Progress {
         if self.sent.is_empty() {
             self.acked_at = now;
         }
+
         let position = position.or_else(|| self.take_gap_end(at));
         let bytes = segment.bytes.len();
         self.sent_bytes += bytes;
@@ -352,10 +354,12 @@ impl Progress {
             self.overtaken_until = 0;
             return;
         }
+
         let passed = self.passed;
         let missed = self.waiting.iter_mut().take_while(|(at, ..)| *at < passed);
         missed.for_each(|(.., position)| *position = Position::default());
         self.gap_ends = self.gap_ends.split_off(&passed);
+
         let mut latest = self.waiting.iter().rev();
         let received = latest.find(|(_, of, position)| self.received.get(*of) >= *position);
         self.passed = received.map_or(0, |(at, ..)| *at).max(self.overtaken_until);
@@ -381,6 +385,7 @@ impl Progress {
         if known.last != position.last || known.messages <= start {
             return segment;
         }
+
         let received = (known.messages - start).min(segment.messages);
         let mut at = 0;
         for _ in 0..received {
@@ -389,6 +394,7 @@ impl Progress {
                 Err(_) => return segment,
             }
         }
+
         Segment {
             bytes: segment.bytes.slice(at..),
             messages: segment.messages - received,
@@ -410,6 +416,7 @@ impl Progress {
             }
             late.extend(sent.values_in.filter(|_| is_late));
         }
+
         invariant(
             "a named client's window is empty when its host has acked everything",
             || !self.sent.is_empty() || self.sent_bytes == 0,

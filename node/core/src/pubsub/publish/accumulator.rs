@@ -150,6 +150,7 @@ impl Bucket {
             (u64::from(entry.stream.get()) << 48) | (u64::from(entry.key) << 32) | index
         }));
         order.sort_unstable();
+
         let runs = order.iter().map(|it| *it as u32 as usize).map(|index| Run {
             stream: self.entries[index].stream,
             range: ranges[index].clone(),

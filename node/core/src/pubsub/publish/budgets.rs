@@ -148,6 +148,7 @@ impl Publishers {
                 resumed.push(id);
             }
         }
+
         resumed
     }
 
@@ -175,6 +176,7 @@ impl Publishers {
         let load = &mut self.load;
         let was_full = load.undone >= load.budgets.node;
         load.undone -= bytes;
+
         match self.clients.get_mut(&id) {
             Some(client) => {
                 client.undone -= bytes;
@@ -185,6 +187,7 @@ impl Publishers {
             }
             None => load.left_behind -= bytes,
         }
+
         if was_full && load.undone < load.budgets.node {
             self.resume(resumed);
         }

@@ -104,6 +104,7 @@ impl InFlight {
             }
             self.release_publisher(context, &record, receivers);
         }
+
         if is_free {
             self.revise(context, stream);
             self.hand_off.review_streams(context, &self.outbox);
@@ -146,6 +147,7 @@ impl InFlight {
             }
             return;
         }
+
         if let Source::Client { client, .. } = flight.source {
             context.publishers.count_taken(client, flight.messages);
         }
@@ -160,6 +162,7 @@ impl InFlight {
         let mut resumed = Vec::new();
         let at = context.now.saturating_sub(tally.put_off);
         tally.flights.iter().for_each(|it| prefetch(&**it));
+
         for flight in &tally.flights {
             if let Source::Stream { origin, stream } = flight.source
                 && origin == context.me
@@ -167,6 +170,7 @@ impl InFlight {
                 self.prefetch(stream);
             }
         }
+
         for flight in tally.flights {
             flight.done_at.set(flight.done_at.get().max(at));
             if !tally.exempt {
@@ -183,6 +187,7 @@ impl InFlight {
                 arrive(context, &flight);
             }
         }
+
         context.wake(resumed);
     }
 
@@ -201,10 +206,12 @@ impl InFlight {
         let Some((last, stage)) = flight.advance() else {
             return;
         };
+
         let is_first = last == Stage::Sent;
         let receivers = flight.receivers();
         self.direct.unasked -= u64::from(is_first && !flight.is_acked_publish());
         self.direct.marked -= u64::from(is_first && self.is_marked(flight));
+
         match flight.source {
             Source::Client {
                 acked_on: Some(of_topic),

@@ -116,6 +116,7 @@ impl Origin {
                 }
                 continue;
             }
+
             let is_alike = !context.slow_links.is_any() || {
                 let next = slow_links::policies_of(context, topic);
                 std::mem::replace(&mut policies, next) == next
@@ -132,16 +133,19 @@ impl Origin {
                 }
             }
         }
+
         if let Some(run) = direct {
             self.publish(context, owner, receiver, client, run);
         }
         self.end_buffer(context, owner, receiver, chunk);
+
         if let Some(it) = accumulator {
             context.publishers.charge_bytes(client, it.cost() - charged);
             self.fill_window(context, owner, receiver, client, it);
         } else if !self.ordered.is_empty() {
             self.send_gathered(context, owner, receiver, client, chunk, spans);
         }
+
         self.replay.note_unacked(spans.len());
         let mut grouped = self.groups.share_out(&context.nodes, chunk, spans);
         if !grouped.is_empty() {
@@ -214,6 +218,7 @@ impl Origin {
                 self.give(context, owner, receiver, target, record, assigned.stamp);
             }
         }
+
         self.end_buffer(context, owner, receiver, &bytes);
     }
 
@@ -258,6 +263,7 @@ impl Origin {
         context.stats.taken_messages += u64::from(count);
         context.stats.taken_bytes += range.len() as u64;
         owner.count_topics(context.limits.frames, count, chunk, range.clone());
+
         let record = Buffered {
             origin: context.me,
             header,
@@ -265,6 +271,7 @@ impl Origin {
             range,
             stamp: None,
         };
+
         let served = owner.serve(context, receiver, &mut self.in_flight, source, record);
         assert!(
             served.is_ok(),

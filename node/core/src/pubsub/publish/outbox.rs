@@ -128,6 +128,7 @@ impl Outbox {
             moving: None,
             sent_again: taken_at,
         });
+
         let New {
             stream,
             client,
@@ -142,6 +143,7 @@ impl Outbox {
             state.checked = version;
             state.moving = is_held.then_some(taken_at);
         }
+
         let length = body.len() as u32;
         let header = Header {
             stream,
@@ -161,6 +163,7 @@ impl Outbox {
             exempt: false,
             is_reached: false,
         });
+
         let to = state.moving.is_none().then_some(state.target);
         state.assigned += usize::from(to.is_some());
         Assigned { header, stamp, to }
@@ -273,6 +276,7 @@ impl Outbox {
             self.exempt_bytes += record.cost();
             exempt.push((ClientId(record.header.publisher), record.body.len()));
         }
+
         exempt
     }
 
@@ -297,15 +301,18 @@ impl Outbox {
                     || state.moving.is_some() && state.assigned < state.undone.len()
             },
         );
+
         let moves = state.target != desired.owner && (state.assigned == 0 || gone(state.target));
         if moves {
             state.target = desired.owner;
             state.assigned = 0;
         }
+
         if desired.is_held || state.target != desired.owner {
             state.moving.get_or_insert(now);
             return None;
         }
+
         let since = state.moving.take();
         // Add the time for which records were held back to the statistics of owner changes. For
         // last values, do so only if the owner has really changed, because they are also held back

@@ -107,6 +107,7 @@ impl Owner {
                 context.outputs.push_back(Output::Inner(keep));
                 return Ok(());
             }
+
             let source = Source::Stream { origin, stream };
             let record = Buffered {
                 origin,
@@ -117,6 +118,7 @@ impl Owner {
             };
             self.serve(context, receiver, in_flight, source, record)
         });
+
         let chunk = batch.chunk();
         receiver.end_buffer(context, &chunk);
         context.close_batches(&chunk);
@@ -140,6 +142,7 @@ impl Owner {
             range,
             stamp,
         } = record;
+
         let mark = self.match_messages(context, chunk, range.clone())?;
         count_for_the_unknown(context, &header);
         let receivers = match (&self.runs[..], mark) {
@@ -150,11 +153,13 @@ impl Owner {
             ([run], Some(Mark::Acked(_))) => count_receivers(context, run.set),
             _ => 0,
         };
+
         let mut flight = Flight::new(source, &header, receivers, context.now);
         flight.is_awaited.set(mark.is_some());
         let sets = self.runs.iter().map(|run| run.set);
         flight.is_droppable = context.slow_links.is_any()
             && slow_links::must_not_wait(context, origin, &header, sets);
+
         let flight = Rc::new(flight);
         let whole = Routed {
             origin,
@@ -167,6 +172,7 @@ impl Owner {
             [run] => self.route_whole(context, receiver, run.set, &flight, whole),
             _ => self.route_selections(context, receiver, &flight, whole),
         }
+
         while let Some(tally) = context.slow_links.take_dropped() {
             in_flight.release_batch(context, tally);
         }
@@ -188,6 +194,7 @@ impl Owner {
         if weight == 0 {
             return;
         }
+
         let mut key: &[u8] = b"";
         let mut messages: u64 = 0;
         let mut bytes: u64 = 0;
@@ -218,12 +225,14 @@ impl Owner {
         let runs = &mut self.runs;
         let nodes = &mut context.nodes;
         runs.clear();
+
         let mut mark = None;
         let mut last = None;
         for_each_message(chunk, range, context.limits.frames, |span| {
             let topic = span.topic(chunk);
             let (found, topic) = marked(topic).map_or((None, topic), |(it, of)| (Some(it), of));
             mark = mark.or(found);
+
             let set = nodes.find_next(topic, &mut last);
             let range = span.range();
             match runs.last_mut() {
@@ -318,6 +327,7 @@ fn route(
         ranges,
         stamp,
     } = record;
+
     let messages = u64::from(header.messages);
     let bytes = header.length as usize;
     context.stats.routed_messages += messages;
@@ -335,6 +345,7 @@ fn route(
         flight.lose(reason);
         return;
     }
+
     let verdict = match flight.is_droppable {
         true => slow_links::judge(context, slot, &header, chunk, ranges),
         false => Verdict::Wait,
@@ -346,6 +357,7 @@ fn route(
     };
     context.stats.unacked_messages += messages;
     context.stats.unacked_bytes += bytes;
+
     let mut addition = Addition::new(Some(flight), origin, header);
     addition.policy = policy;
     addition.stamp = stamp;

@@ -32,10 +32,12 @@ impl Partitions {
         if let Some(at) = self.positions.find(hash, is_it) {
             return entries[usize::from(*at)].1;
         }
+
         if entries.len() >= MOST_REMEMBERED {
             entries.clear();
             self.positions.clear();
         }
+
         let at = entries.len() as u16;
         let partition = Partition::of_key(key).into();
         entries.push((key.into(), partition));

@@ -100,6 +100,7 @@ impl Topics {
             self.skip -= 1;
             return 0;
         }
+
         // Draw how many records to skip before the next sample, uniformly from 0 to 2 · (STRIDE −
         // 1). A fixed number could always hit the same topics of a publisher that cycles through
         // its topics. (Marsaglia, Xorshift RNGs, 2003.)
@@ -124,6 +125,7 @@ impl Topics {
             };
             self.topics.insert(key.into(), traffic);
         }
+
         let Some(traffic) = self.topics.get_mut(key) else {
             return;
         };
@@ -160,10 +162,12 @@ impl Topics {
             traffic.messages = 0;
             traffic.bytes = 0;
         }
+
         if self.topics.len() > REMEMBERED / 2 {
             self.topics
                 .retain(|_, traffic| traffic.messages_per_second >= FORGOTTEN_BELOW);
         }
+
         if self.topics.len() >= REMEMBERED {
             // The table is full even without idle topics. Drop its quieter half, so that new topics
             // can be counted.
@@ -172,6 +176,7 @@ impl Topics {
             let median = *median;
             self.topics.retain(|_, traffic| traffic.rank() > median);
         }
+
         self.choose();
     }
 

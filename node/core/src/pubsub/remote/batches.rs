@@ -204,10 +204,12 @@ impl Batches {
             tally,
             policy,
         } = addition;
+
         let kind = flight.map_or(Kind::Publish, |_| Kind::Deliver);
         if !self.quotas.is_empty() && flight.is_some() {
             self.end_gaps(policy.as_deref(), chunk);
         }
+
         let joins = self.queue.back().is_some_and(|it| {
             let is_alike = (it.tally.exempt, it.tally.excused) == (tally.exempt, tally.excused);
             let has_room = it.batch.has_room() && it.parts.is_empty();
@@ -227,6 +229,7 @@ impl Batches {
                 ..waiting
             });
         }
+
         let Some(last) = self.queue.back_mut() else {
             return;
         };
@@ -235,10 +238,12 @@ impl Batches {
             last.stamps.resize(last.batch.headers.len(), Stamp::ZERO);
             last.stamps.push(stamp);
         }
+
         last.batch.add(header, chunk, ranges);
         if let Some(flight) = flight {
             last.tally.add(flight, header.messages, header.length);
         }
+
         if let Some(policy) = &last.policy {
             let cost = header.length as usize + RECORD_BYTES + usize::from(!joins) * BATCH_BYTES;
             last.cost += cost;
@@ -312,6 +317,7 @@ impl Batches {
                 passed.push(oldest);
                 continue;
             }
+
             quota.bytes -= oldest.cost;
             if !std::mem::replace(&mut is_open, true) {
                 gaps.push((passed.len(), Gap::default()));
@@ -321,22 +327,26 @@ impl Batches {
                     ..placeholder
                 });
             }
+
             let (_, gap) = gaps.last_mut().expect("it is open");
             if let Kind::Gap(earlier) = oldest.kind {
                 gap.unite(earlier);
                 continue;
             }
+
             let Batch { body, headers, .. } = oldest.batch;
             body.iter()
                 .for_each(|it| gap.add(&policy.prefix, subscriptions, it));
             headers.iter().for_each(|it| gap.note_stream(it.stream));
             dropped.push((body, oldest.tally));
         }
+
         for (at, gap) in gaps {
             passed[at].cost += gap.cost();
             quota.bytes += passed[at].cost;
             passed[at].kind = Kind::Gap(gap);
         }
+
         passed
             .into_iter()
             .rev()
@@ -364,10 +374,12 @@ impl Batches {
         if let Some(part) = self.take_part() {
             return Some((Message::Part(part), OnAck::Other));
         }
+
         let first = self.queue.pop_front()?;
         if let Some(policy) = &first.policy {
             self.release(&policy.prefix, first.cost);
         }
+
         let on_ack = match first.kind {
             Kind::Deliver => OnAck::Published(first.tally),
             Kind::Publish | Kind::Page(_) | Kind::Gap(_) => OnAck::Other,

@@ -53,6 +53,7 @@ impl Members {
                 known.note_revived();
             }
         }
+
         let dead = BTreeSet::from_iter(topology.dead.iter().copied());
         // Take over the groups of newly dead peers now, before their sessions end. A node that
         // joins cannot learn the groups from dead peers, so this node must announce them.
@@ -62,6 +63,7 @@ impl Members {
         {
             self.orphaned_groups.extend(peer.traffic.interest.groups());
         }
+
         self.dead = dead;
         let before = std::mem::replace(&mut context.ring, topology.ring);
         in_flight.handle_ring(context, &before);
@@ -122,6 +124,7 @@ impl Members {
             self.joining.handle_member();
         }
         peer.traffic.begin();
+
         let instance = peer.instance();
         peer.traffic.interest.index(slot, &mut context.nodes);
         context.unknown_interest.note_known(instance);
@@ -210,6 +213,7 @@ impl Members {
         let has_ended = peer.has_certainly_ended();
         let unacked = peer.end_session();
         context.peers.update(sessions, slot);
+
         let peer = context.peers.get_mut(slot);
         let instance = peer.instance();
         let reason = peer.loss();
@@ -221,11 +225,13 @@ impl Members {
             // because that peer's subscribers now miss messages.
             context.outputs.push_back(Output::PassedOver(instance));
         }
+
         for (body, tally) in lost {
             context.count_lost(&body, &tally, reason);
             tally.flights.iter().for_each(|it| it.lose(reason));
             in_flight.release_batch(context, tally);
         }
+
         context.hold_publishers(slot, BTreeSet::new(), false);
         in_flight.revise_all(context);
         self.joining.check_answers(context);
@@ -281,12 +287,14 @@ impl Members {
         let is_idle = context.peers.get_mut(slot).traffic.outgoing.is_empty();
         let session = sessions.get_mut(slot);
         session.check(is_idle, now);
+
         let is_silent = session.liveness().is_silent(now) || session.is_dead_again();
         context.peers.update(sessions, slot);
         let peer = context.peers.get_mut(slot);
         if !peer.is_member() {
             return;
         }
+
         let is_dead = !peer.state().is_awaited();
         let is_stalled = peer.status().is_stalled;
         let has_messages = || peer.unacked_amount().messages > 0;

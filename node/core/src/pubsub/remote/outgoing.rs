@@ -154,6 +154,7 @@ impl Outgoing {
         let Some(after) = self.backlog.after() else {
             return self.main.take();
         };
+
         let next = self.main.first();
         let is_due = next.is_none_or(|it| it > after && self.is_backlogs_turn);
         let may_begin = is_due && self.window.unacked < self.window.limit && !self.main.has_begun();
@@ -162,6 +163,7 @@ impl Outgoing {
         if !is_backlogs {
             return self.main.take();
         }
+
         let mut taken = self.backlog.take();
         if let Some((_, OnAck::Published(tally))) = &mut taken {
             tally.sent_at = Some(now);
@@ -177,6 +179,7 @@ impl Outgoing {
         let Some(sent_at) = tally.sent_at else {
             return false;
         };
+
         let window = &mut self.window;
         let delay = now.saturating_sub(sent_at);
         window.least_delay = window.least_delay.min(delay);
@@ -184,6 +187,7 @@ impl Outgoing {
             tally.bytes <= window.unacked
         });
         window.unacked -= tally.bytes;
+
         // Grow the backlog's send window if the ack came fast, and shrink it if not, so that the
         // backlog uses the link without delaying other messages for long. Over one round trip,
         // these steps double or halve the window.

@@ -148,6 +148,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     invariant("dropped batches are released within their input", || {
         context.slow_links.dropped.is_empty()
     });
+
     let slots = context.peers.slots();
     let now = context.now;
     for slot in &slots {
@@ -162,6 +163,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
             context.exempt(*slot);
         }
     }
+
     let own = &mut context.slow_links;
     let peers = &context.peers;
     own.links = peers.iter().filter(|peer| peer.traffic.is_slow()).count();
@@ -171,6 +173,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         .sum();
     own.shared_at
         .retain(|_, at| now < *at + PUBLISHER_SHARED_FOR);
+
     // Exempt the messages of PUB sockets from their publishers' budgets if their topic's owner has
     // a slow link. The sockets would be paused otherwise, because that owner reports a message as
     // done only when the slow link has carried or dropped it.
@@ -186,6 +189,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
             |owner, client: ClientId| owners.contains(&owner) && lossy.contains(&client.0);
         in_flight.exempt(context, now.saturating_sub(TICK / 2), is_meant);
     }
+
     for peer in context.peers.iter_mut() {
         let instance = peer.instance();
         let told = &mut peer.traffic.told;
@@ -202,11 +206,13 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
     let Some(peer) = context.peers.get(slot) else {
         return Speed::Fast;
     };
+
     let is_there = peer.state().is_up() && peer.state().standing() == Standing::Alive;
     let is_idle = peer.traffic.told.theirs().is_some_and(|it| !it.is_busy);
     if !is_there || !is_idle || context.mesh.is_cut_off_from(peer.instance()) {
         return Speed::Fast;
     }
+
     let has_unacked = |bytes: usize| {
         let mut sum = 0;
         peer.tallies().any(|it| {
@@ -214,6 +220,7 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
             sum >= bytes
         })
     };
+
     let budget = context.limits.connection_budget;
     match peer.traffic.speed {
         Speed::Slow(since)
@@ -262,6 +269,7 @@ pub(crate) fn must_not_wait(
     if !lossy.is_some_and(|it| it.contains(&publisher.1)) {
         return false;
     }
+
     let is_fast = |slot: &Slot| {
         *slot == SELF
             || peers
@@ -293,6 +301,7 @@ pub(crate) fn judge(
     let Some(policy) = policy.filter(|it| it.when_full != QueuePolicy::Block) else {
         return Verdict::Wait;
     };
+
     let limit = limit.min(usize::try_from(policy.bytes).unwrap_or(usize::MAX));
     let instance = peer.instance();
     let prefixes = peer.traffic.interest.prefixes();
@@ -303,6 +312,7 @@ pub(crate) fn judge(
     if peer.traffic.speed != Speed::Certain {
         return Verdict::Wait;
     }
+
     context.outputs.push_back(Output::SlowLink(instance));
     if policy.when_full != QueuePolicy::DropOldest {
         let messages = ranges.iter().map(|it| &chunk[it.clone()]);
@@ -313,6 +323,7 @@ pub(crate) fn judge(
         messages.for_each(|it| context.note_drop(it, DropReason::SlowLink));
         return Verdict::Dropped;
     }
+
     queue.close_batch(chunk);
     for (body, tally) in queue.drop_oldest(&policy, prefixes, limit - limit / FREED) {
         context.count_lost(&body, &tally, DropReason::SlowLink);
@@ -340,6 +351,7 @@ fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
         // time out behind it.
         all = all.min(peer.traffic.outgoing.recent().max(limits.connection_budget));
     }
+
     all / context.slow_links.quotas.max(1)
 }
 

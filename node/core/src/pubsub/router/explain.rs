@@ -57,6 +57,7 @@ impl Router {
         let mut queues = self.origin.groups.queues_of(&context.nodes, topic);
         queues.retain(|it| !groups::is_nameless(it));
         queues.truncate(LISTED);
+
         let set = context.clients.matcher.find(topic);
         let (ids, lane) = context.clients.matcher.wanted_by(set);
         let all = self
@@ -71,6 +72,7 @@ impl Router {
         let mut prefixes: Vec<Vec<u8>> = all.filter(wanted).map(<[u8]>::to_vec).collect();
         prefixes.sort_unstable();
         prefixes.truncate(LISTED);
+
         let is_ordered = stream != StreamId::DIRECT;
         let (undone_messages, moving) = self.origin.in_flight.standing(stream);
         Explained {

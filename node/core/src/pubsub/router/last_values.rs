@@ -72,6 +72,7 @@ impl Router {
         let in_flight = &mut self.origin.in_flight;
         context.nodes.trim();
         context.clients.matcher.trim();
+
         let stream = header.stream;
         let source = Source::Stream { origin, stream };
         let record = Buffered {

@@ -90,6 +90,7 @@ impl Router {
         if !state.is_linked() {
             return None;
         }
+
         let own = &mut self.subscriptions;
         let blocked = &self.receiver.blocked;
         let context = &mut self.context;
@@ -107,6 +108,7 @@ impl Router {
             let version = version.or(self.context.flush)?;
             Some((state.traffic.flush.take_request(version)?, OnAck::Other))
         })?;
+
         let is_awaited = on_ack.is_awaited() || self.context.mesh.is_draining();
         let session = sessions.get_mut(slot);
         state.traffic.await_ack(session.next_number(), on_ack);
@@ -140,6 +142,7 @@ impl Router {
         if ack.has_returned {
             self.named.touch();
         }
+
         while let Some((on_ack, put_off)) = context.peers.get_mut(slot).traffic.take_acked(ack) {
             let peer = context.peers.get_mut(slot);
             let from = peer.instance();
@@ -165,6 +168,7 @@ impl Router {
                 }
             }
         }
+
         self.propagate();
     }
 
@@ -268,6 +272,7 @@ impl Router {
                     .handle_message(sessions, context, in_flight, slot, other);
             }
         }
+
         Ok(())
     }
 

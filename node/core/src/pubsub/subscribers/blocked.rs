@@ -69,6 +69,7 @@ impl Blocked {
         if freed.is_empty() {
             return;
         }
+
         let mut origins = BTreeSet::new();
         for publisher in freed {
             let count = self.waiting.entry(publisher).or_default();
@@ -78,6 +79,7 @@ impl Blocked {
                 origins.insert(publisher.0);
             }
         }
+
         invariant(
             "a publisher waits once for each full lane that lists it",
             || {

@@ -52,6 +52,7 @@ fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
         context.outputs.push_back(Output::CloseClient(id));
         return false;
     }
+
     context.clients.halve((id, lane), &mut context.stats, now);
     note_drop(context, &oldest, lane);
     true

@@ -199,6 +199,7 @@ impl Client {
             stats.deliver_elsewhere(messages, bytes);
             return (Asked::Nothing, None);
         }
+
         let queue = &mut self.queue;
         let reports_drops = self.subscribed.wants_dropped();
         let was_empty = queue.is_empty();
@@ -211,6 +212,7 @@ impl Client {
             }
             progress.compact(queue.len(), |at| queue.holds(at));
         }
+
         let asked = if was_empty && !queue.is_empty() {
             if self.writing.is_none() {
                 self.read_at = now;
@@ -249,6 +251,7 @@ impl Client {
         {
             return None;
         }
+
         self.read_at = now;
         let popped = loop {
             match self.queue.pop() {
@@ -261,12 +264,14 @@ impl Client {
                 popped => break popped,
             }
         };
+
         let Popped {
             what,
             at,
             lane,
             freed,
         } = popped?;
+
         let mut values_in = None;
         let segment = match what {
             Waiting::Messages(held) => {
@@ -281,6 +286,7 @@ impl Client {
                 system::dropped(messages, reason, self.reported, rules.prefix(lane))
             }
         };
+
         let messages = u64::from(segment.messages);
         self.count_taken(&segment, stats);
         let segment = match &mut self.progress {
@@ -395,6 +401,7 @@ impl Client {
                 full_since: lane.full_since(),
             }
         });
+
         let lanes: Vec<LaneStats> = lanes.collect();
         let waits = self
             .queue

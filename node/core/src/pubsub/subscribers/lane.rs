@@ -139,6 +139,7 @@ impl Lane {
                 }
             }
         }
+
         if push.copy && held.size().1 <= COPY_AT_ONCE_BYTES {
             held.compact();
         }
@@ -351,6 +352,7 @@ impl Lane {
             };
             gap = Some((first, before + lost));
         }
+
         if let Some((at, messages)) = gap.filter(|_| push.reports_drops) {
             self.add(at, push.now, Waiting::Gap(messages), true);
         }

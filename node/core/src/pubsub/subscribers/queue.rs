@@ -209,6 +209,7 @@ impl Queue {
                 .chain([&mut self.refills])
                 .min_by_key(|lane| lane.first().unwrap_or(u64::MAX))?,
         };
+
         let at = lane.first()?;
         let what = lane.pop()?;
         self.len -= 1;
@@ -229,6 +230,7 @@ impl Queue {
         if positions.is_empty() {
             return all;
         }
+
         for lane in &mut self.lanes {
             let taken = lane.extract(positions);
             let mut freed = !taken.is_empty() && lane.take_relief();
@@ -239,6 +241,7 @@ impl Queue {
                 freed: std::mem::take(&mut freed),
             }));
         }
+
         self.len -= all.len();
         for popped in &all {
             if let Waiting::Messages(held) = &popped.what {

@@ -143,6 +143,7 @@ impl Receiver {
                 }
             }
         }
+
         let partitions = gap.values_in.iter().copied();
         let partitions = partitions.filter(|it| it.is_valid());
         context.refresh.doubt(partitions);
@@ -177,6 +178,7 @@ impl Receiver {
             context.stats.duplicate_records += 1;
             return Ok(());
         }
+
         let publisher = header.connection();
         self.is_from_uplink = ClientId(publisher).is_internal() && place.is_none();
         let muted = match ClientId(publisher).is_internal() {
@@ -196,17 +198,20 @@ impl Receiver {
             self.end_buffer(context, chunk);
             self.muted = muted;
         }
+
         context
             .clients
             .set_record(Some(((origin, stream), header.last())));
         if place.is_none() || context.orders.has_feeds() {
             context.gates.note_record(origin, header);
         }
+
         let mut full = Vec::new();
         let is_resent = header.is_resent();
         for range in record.ranges {
             self.deliver_range(context, place, is_resent, chunk, range.clone(), &mut full)?;
         }
+
         let run = self.local_run.as_ref();
         let clients = &context.clients;
         let is_watched = |set| clients.has_named(set) || context.gates.is_any();
@@ -216,6 +221,7 @@ impl Receiver {
             // which sequence number a named or moving client has received its messages.
             full.extend(self.end_run(context, chunk));
         }
+
         if !full.is_empty() {
             let publisher = (origin, ClientId(publisher));
             self.blocked.block(context, publisher, full);
@@ -258,6 +264,7 @@ impl Receiver {
                 run.messages += 1;
                 continue;
             }
+
             full.extend(self.end_run(context, chunk));
             match mark {
                 Some(Mark::Trace(id)) => trace_delivered(context, id, set),
@@ -288,6 +295,7 @@ impl Receiver {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -409,10 +417,12 @@ fn put(
     if let Some(muted) = muted {
         ids.retain(|it| *it != muted);
     }
+
     if context.gates.is_any() && place.is_none() {
         let budget = context.budgets.moving_bytes();
         ids.retain(|it| context.gates.admits(*it, &segment, budget));
     }
+
     match place.filter(|_| !ids.is_empty()) {
         Some(place) if context.catching_up.is_any_of(&ids) => {
             put_new(context, &ids, lane, place, &segment)
@@ -436,6 +446,7 @@ pub(crate) fn push(
     if ids.is_empty() {
         return full;
     }
+
     let Context {
         clients,
         stats,
@@ -443,6 +454,7 @@ pub(crate) fn push(
         now,
         ..
     } = context;
+
     let dropped: u64 = stats.dropped.iter().sum();
     let held = clients.hold(segment, lane).of(values);
     for id in ids.iter().copied().map(ClientId) {
@@ -453,6 +465,7 @@ pub(crate) fn push(
             Asked::Close => outputs.push_back(Output::CloseClient(id)),
         }
     }
+
     if stats.dropped.iter().sum::<u64>() != dropped {
         note_drop(context, &held.segment(), lane);
     }

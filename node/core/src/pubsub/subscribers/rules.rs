@@ -124,6 +124,7 @@ impl Rules {
         if taken.any(|it| it.state == State::InForce && &*it.prefix == rule.prefix.as_bytes()) {
             return;
         }
+
         let rule = Rule {
             prefix: rule.prefix.as_bytes().into(),
             config: rule.config(queue),

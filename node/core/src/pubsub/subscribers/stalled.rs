@@ -34,6 +34,7 @@ pub(super) fn over_budget<'a>(
     let mut stalled: Vec<(Time, ClientId, Vec<Bytes>)> =
         stalled.filter(|it| !it.2.is_empty()).collect();
     stalled.sort_unstable_by_key(|(since, id, _)| (*since, *id));
+
     let mut held = BTreeMap::new();
     let mut total = 0;
     let mut over = Vec::new();
@@ -51,6 +52,7 @@ pub(super) fn over_budget<'a>(
             over.push(id);
         }
     }
+
     over
 }
 

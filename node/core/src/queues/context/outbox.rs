@@ -100,6 +100,7 @@ impl Outbox {
         if let Some((queue, ChangeSeq(seq))) = take_ack(&mut self.replicated, to) {
             return Some(Message::Replicated { queue, seq });
         }
+
         let (queue, number) = take_ack(&mut self.committed, to)?;
         let full = Trailing::default();
         Some(Message::Committed {

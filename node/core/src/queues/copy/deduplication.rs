@@ -126,6 +126,7 @@ impl Deduplication {
         if is_old(created) && now >= self.held_until || is_unknown {
             return;
         }
+
         if let Some(known) = self.ids.get(other.key).map(|it| it.created)
             && is_old(known.min(created))
             && known.abs_diff(created) >= SAME_MESSAGE_WITHIN
@@ -137,6 +138,7 @@ impl Deduplication {
             }
             self.remove(other.key);
         }
+
         let id = self.ids.get_or_insert_with(other.key, || {
             self.by_age.push(created, other.key);
             Tasks {

@@ -142,6 +142,7 @@ impl Finished {
                 }),
             }
         }
+
         let next = ranges.next().map(|(origin, range, _)| TaskId {
             origin: origin.0,
             number: *range.start(),

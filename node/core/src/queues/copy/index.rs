@@ -79,6 +79,7 @@ impl<V: Copy> Index<V> {
             }
             None => chunks.push_back(new([entry].into())),
         }
+
         self.len += 1;
     }
 
@@ -178,6 +179,7 @@ fn find<V: Copy>(chunks: &VecDeque<Chunk<V>>, number: u64) -> (usize, Result<usi
             }
         }
     };
+
     let found = &chunks[chunk];
     let entries = &found.entries;
     let guess = number.wrapping_sub(found.first()) as usize;

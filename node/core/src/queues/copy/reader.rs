@@ -231,6 +231,7 @@ impl Reader {
                 weight += SKIPPED_BYTES;
                 continue;
             }
+
             copy.export(id, task, &mut piece, now);
             if task.position() > self.keyed {
                 piece.message_ids.extend(copy.message_id_of(id, now));

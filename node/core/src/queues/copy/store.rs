@@ -351,11 +351,13 @@ impl Store {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
+
         let due_at = (state == State::Ready).then(|| self.notes.of(id).due_at);
         let state = due_at.flatten().map_or(state, State::Delayed);
         if let Some(topics) = self.topics.as_mut().filter(|_| task.order <= self.indexed) {
             topics.change(task, task.state(), state);
         }
+
         let ready = match task.tried {
             None => &mut self.fresh,
             Some(_) => &mut self.redelivered,
@@ -375,6 +377,7 @@ impl Store {
                 self.dead_bytes -= task.cost();
             }
         }
+
         task.set_state(state);
         match state {
             State::Uncommitted => {

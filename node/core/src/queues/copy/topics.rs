@@ -66,6 +66,7 @@ impl Topics {
             self.heads.remove(&head);
             self.changed.insert(head.0);
         }
+
         if before == State::Ready {
             self.ready.remove(&(topic, task.order));
         } else if let Some(key) = holder_in(before).map(|it| (topic, it))
@@ -73,11 +74,13 @@ impl Topics {
         {
             self.holders.insert(key, count - 1);
         }
+
         if after == State::Ready {
             self.ready.insert((topic, task.order), task.tried.is_some());
         } else if let Some(holder) = holder_in(after) {
             *self.holders.entry((topic, holder)).or_default() += 1;
         }
+
         if let Some(head) = self.head(topic) {
             self.heads.insert(head);
             self.changed.insert(head.0);

@@ -58,6 +58,7 @@ impl Erasures {
                 entry.remove();
             }
         }
+
         taken
     }
 }

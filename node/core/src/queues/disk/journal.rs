@@ -156,6 +156,7 @@ impl Journal {
         changed.listed.reserve(piece.tasks.len());
         changed.message_ids.reserve(piece.message_ids.len());
         changed.note_tasks(ids);
+
         let bodies = piece.tasks.iter().map(|it| it.task.body.len());
         changed.bytes += bodies.map(|it| it + OVERHEAD_BYTES).sum::<usize>();
         if !piece.notes.is_empty() {
@@ -171,6 +172,7 @@ impl Journal {
                 }
             }
         }
+
         let keys = piece.message_ids.iter().map(|it| it.key);
         changed
             .message_ids
@@ -285,11 +287,13 @@ impl Journal {
         for queue in self.rewrites.queues() {
             next.queues.entry(queue.clone()).or_default();
         }
+
         for (queue, changed) in &mut next.queues {
             let mut changed = std::mem::take(changed);
             let mut rows = QueueRows::default();
             let (copies, stores) = copies_of(queue);
             self.take_finished(queue, &copies, &mut changed, &mut rows, batch, now);
+
             let clocks = batch.header.clocks;
             let removed = removed.remove(queue).unwrap_or_default().into_iter();
             changed.note_tasks(removed.filter(|id| {
@@ -301,11 +305,13 @@ impl Journal {
                 batch.header.sequence += BACKLOG_POSITIONS;
                 *positions = first..batch.header.sequence;
             }
+
             rows.tasks.reserve(changed.tasks.len());
             for id in changed.tasks {
                 let task = self.task_row(queue, &stores, id, batch, now);
                 rows.tasks.push(((id.origin, id.number), task));
             }
+
             if copies.is_empty() {
                 self.positions.remove(queue);
             }
@@ -315,12 +321,14 @@ impl Journal {
                     .filter_map(|it| it.deduplication.get(*key, now));
                 ids.map(|id| rows::message_id_row(id, clocks))
             });
+
             let ids = Vec::from_iter(ids);
             recent
                 .queues
                 .extend((!ids.is_empty()).then(|| (queue.clone(), ids)));
             batch.queues.insert(queue.clone(), rows);
         }
+
         self.is_behind = !self.erasures.is_empty() || !self.rewrites.is_empty();
         *self.batches.next_mut() = next;
     }
@@ -388,6 +396,7 @@ impl Journal {
         if changed.finished.is_empty() && !has_forgotten {
             return;
         }
+
         let mut count = self.finished_rows.remove(queue).unwrap_or(0);
         let ranges: usize = copies.iter().map(|it| it.finished.len()).sum();
         if has_forgotten || may_replace && count >= MIN_FINISHED_ROWS + ranges / RANGES_PER_ROW {
@@ -398,6 +407,7 @@ impl Journal {
             all.flatten()
                 .for_each(|it| changed.finished.merge(&it, now));
         }
+
         if !changed.finished.is_empty() {
             let ids = changed.finished.export(now).into_iter().flatten();
             let ids = ids.map(|it| rows::finished_row(it, batch.header.clocks));

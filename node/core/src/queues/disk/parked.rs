@@ -92,6 +92,7 @@ impl Parked {
         let Some(parked) = self.queues.get_mut(queue) else {
             return;
         };
+
         let ranges = ids.iter().flat_map(FinishedIds::id_ranges);
         let done = Vec::from_iter(
             ranges
@@ -105,6 +106,7 @@ impl Parked {
             journal.note(queue, &change, &parked.store, now);
             parked.apply(&change, now);
         }
+
         if parked.store.len() == 0 {
             self.queues.remove(queue);
         }

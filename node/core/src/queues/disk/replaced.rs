@@ -73,6 +73,7 @@ impl Replaced {
                 unwritten.extend(forms(*id));
             }
         }
+
         self.0
             .retain(|(_, successor)| unwritten.contains(successor));
         self.0

@@ -76,6 +76,7 @@ pub(in crate::queues) fn task_pieces(
             piece
                 .notes
                 .extend(notes.chain(retries).map(|note| (id, note)));
+
             let age = clocks.elapsed.checked_sub(row.entered_at);
             let age = age.filter(|_| row.entered_at > 0);
             piece.ages.extend(age.map(|ms| (id, ms)));
@@ -89,6 +90,7 @@ pub(in crate::queues) fn task_pieces(
                 },
                 body: row.body.into(),
             };
+
             let previous = row.previous;
             piece.tasks.push(Entry { previous, task });
         }

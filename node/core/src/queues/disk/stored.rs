@@ -41,6 +41,7 @@ impl Stored {
             .notes
             .iter()
             .for_each(|(id, note)| notes.add(*id, note, now));
+
         let tasks = piece.tasks.iter().map(|it| &it.task).filter(|task| {
             let theirs = RowState {
                 failures: task.attempt.failures(),
@@ -50,6 +51,7 @@ impl Stored {
             let own = stores.iter().find_map(|it| RowState::of(it, task.id));
             own.is_some_and(|it| it.equals(theirs, now))
         });
+
         let keys = piece.message_ids.iter().filter(|id| {
             !id.tasks.is_empty()
                 && copies

@@ -196,6 +196,7 @@ impl Admission {
             // follow.
             return Capacity::UNLIMITED;
         }
+
         let rule = context.rule(queue);
         let limits = &context.limits;
         // Each queue is guaranteed an equal share of the node's byte budget. For the share of an
@@ -349,6 +350,7 @@ impl Admission {
             }
             return true;
         }
+
         let refused = &mut self.refused;
         if refused.len() < MAX_REFUSED || refused.contains_key(queue) {
             let nodes = refused.entry(queue.clone()).or_default();
@@ -359,6 +361,7 @@ impl Admission {
             }
             nodes.insert(from);
         }
+
         false
     }
 
@@ -389,6 +392,7 @@ impl Admission {
                 asked.insert(node);
             }
         }
+
         for node in asked {
             context.send(node, Message::TellRegistrations);
         }
@@ -409,12 +413,14 @@ impl Admission {
         if evictable == 0 {
             return self.room_bytes = limit;
         }
+
         let counted = |it: &Store| it.dead_bytes().max(it.dead() * limits.min_task_bytes());
         let used = queues.open_bytes(context) + stores().map(counted).sum::<usize>();
         self.room_bytes = match used > limit {
             true => self.room_bytes.max(limit).max(used.saturating_sub(new)),
             false => limit,
         };
+
         let mut excess = used.saturating_sub(self.room_bytes);
         let sizes = queues.active().filter(|_| excess > 0);
         let sizes = sizes.map(|it| (it.store().dead_bytes(), it.name().clone()));

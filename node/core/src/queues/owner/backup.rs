@@ -59,6 +59,7 @@ impl QueueOwner {
                 let row = finished_row(pause, page.header.clocks);
                 rows.finished.insert(0, vec![row]);
             }
+
             let store = owned.store();
             for (id, task) in store.after(start) {
                 let row = task_row(store, id, task.order.key(), times);
@@ -70,6 +71,7 @@ impl QueueOwner {
                 }
             }
         }
+
         None
     }
 
@@ -87,6 +89,7 @@ impl QueueOwner {
         if !context.owns(queue) || context.awaits_tasks(queue) {
             return None;
         }
+
         let copy = owned.map(|it| it.copy());
         let mut new = Vec::new();
         let mut capacity = self.admission.capacity_of(context, &self.queues, queue);
@@ -110,6 +113,7 @@ impl QueueOwner {
                 bytes: cost,
                 is_due: false,
             };
+
             let is_refused = !has_slot || !is_dead && capacity.is_full_with(open);
             let count = match copy.is_some_and(|it| it.store.contains(id)) {
                 true => &mut restored.tasks.present,
@@ -130,6 +134,7 @@ impl QueueOwner {
             };
             *count += 1;
         }
+
         if !new.is_empty() {
             if queue.starts_with(GROUP) {
                 self.groups.keep(Time::MAX, context.now);
@@ -140,6 +145,7 @@ impl QueueOwner {
             pieces.extend(task_pieces(new, clocks));
             self.append(context, queue, pieces);
         }
+
         self.last_change(queue)
     }
 

@@ -78,6 +78,7 @@ fn select(
         }
         after = task.order;
     }
+
     (ids, None)
 }
 

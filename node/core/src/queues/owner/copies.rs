@@ -32,6 +32,7 @@ impl QueueOwner {
         if !context.mesh.is_live(from) {
             return;
         }
+
         let precedes = from == context.me
             || context.mesh.is_peer_draining(from)
             || !context.owns(queue)
@@ -60,12 +61,14 @@ impl QueueOwner {
         if context.mesh.is_apart_from(from) {
             piece.mark();
         }
+
         let tasks = Vec::from_iter(piece.ids());
         let now = context.awake_time();
         if !last {
             self.expect_copy(context, from, queue, Amount::default());
             context.incoming.note_arrived(queue, from, &tasks);
         }
+
         self.merge(context, queue, |context, owned| {
             owned.note_sender(from, &piece);
             owned.merge(context, piece, Source::Paced);

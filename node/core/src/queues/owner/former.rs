@@ -73,11 +73,13 @@ impl Search {
             if task.state() == State::Uncommitted {
                 break;
             }
+
             let has_enough = messages.len() > credit.unwrap_or(0) || bytes >= most_bytes;
             is_cut = has_enough || count == context.limits.step_tasks();
             if is_cut {
                 break;
             }
+
             // The targets are sorted, so the last match has the longest prefix.
             let topic = topic_of(&task.body);
             let mut targets = self.targets.iter();
@@ -143,6 +145,7 @@ impl QueueOwner {
             if targets.is_empty() {
                 continue;
             }
+
             let search = self.searches.0.entry(name.clone()).or_default();
             // The pieces of a former owner enter ahead of the messages that are here.
             let is_arriving =
@@ -151,6 +154,7 @@ impl QueueOwner {
                 search.targets = targets;
                 search.searched = Order::default();
             }
+
             let may_move = is_abandoned && !is_arriving;
             let credit = may_move.then(|| own.iter().map(|it| it.free_credit()).sum());
             let former = search.next(context, owned, credit);

@@ -157,6 +157,7 @@ impl Groups {
         {
             return None;
         }
+
         let backlogs = queues.active().filter(|it| it.store().open().items > 0);
         let is_claimed = |it: &OwnedQueue| {
             it.is_paused() && attended_siblings(queues, it.name()).next().is_some()
@@ -184,6 +185,7 @@ impl Groups {
             begun.inspect(|it| it.report(context, queue));
             return None;
         };
+
         let pause = match owned.store().len() <= SHORT_BACKLOG {
             true => GROUP_MOVE_EVERY,
             false => GROUP_ABANDONED_AFTER,
@@ -301,6 +303,7 @@ impl Groups {
             }
             pieces.push(piece);
         }
+
         pieces
     }
 }
@@ -325,6 +328,7 @@ impl Review {
             }
             Some(_) => 0,
         };
+
         let mut waiting = Vec::new();
         for (id, task) in self.rest(owned).take(BATCH_IDS) {
             if left == 0 {
@@ -335,6 +339,7 @@ impl Review {
             waiting
                 .extend((!matches!(task.state(), State::Uncommitted | State::Dead)).then_some(id));
         }
+
         by_fallback(queues, owned, &waiting)
     }
 
@@ -388,6 +393,7 @@ fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallb
     for (number, name) in (0..).zip(&others) {
         index.insert(&name[all.len()..], number);
     }
+
     let mut by_fallback = Fallbacks::new();
     for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
         let found = index.find(topic_of(&task.body));
@@ -398,6 +404,7 @@ fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallb
         let fallback = fallback.copied().cloned();
         by_fallback.entry(fallback).or_default().push(id);
     }
+
     by_fallback
 }
 

@@ -79,6 +79,7 @@ impl QueueOwner {
                 Err(verdict) => verdict,
             },
         };
+
         // While the mesh may be missing data, tell the asker to try again later instead of calling
         // the task unknown. The task may be on the disk of an absent node.
         let is_absent = context.mesh.coverage() != Coverage::Complete;
@@ -123,6 +124,7 @@ impl Unconfirmed {
         let Some(waiting) = self.queues.get_mut(queue) else {
             return;
         };
+
         while let Some((asker, cancellation)) = waiting.front() {
             let verdict = match &mut owned {
                 Some(owned) => owned.confirm(context, cancellation),
@@ -135,6 +137,7 @@ impl Unconfirmed {
             waiting.pop_front();
             self.len -= 1;
         }
+
         self.queues.remove(queue);
         invariant("the unconfirmed answers are counted", || {
             self.queues.is_empty() == (self.len == 0)

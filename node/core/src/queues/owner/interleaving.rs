@@ -97,6 +97,7 @@ impl QueueOwner {
                 }
                 continue;
             };
+
             let (due, rest) = inherited[index].split_at(run.len());
             inherited[index] = rest;
             for messages in due.chunk_by(|one, next| one.1 == next.1) {

@@ -77,6 +77,7 @@ impl QueueOwner {
         let mut sought: Sought = reclaimed.iter().map(|it| (it.id, Some(it.mark))).collect();
         sought.extend(done.into_iter().map(|id| (id, None)));
         self.expire_abandoned(context, worker_id, &sought);
+
         let all = self.queues.all().iter();
         let found = all.map(|(queue, it)| (queue, delivered(it.store(), &sought)));
         let found = found.filter(|(queue, tasks)| {
@@ -100,10 +101,12 @@ impl QueueOwner {
                 Some(mark) => owned.reclaim(context, ReportedTask { id: *id, mark }, worker_id),
                 None => true,
             });
+
             let done = Vec::from_iter(tasks.iter().copied().filter(|id| sought[id].is_none()));
             if !done.is_empty() {
                 self.handle_done(context, node, &queue, worker_id, done);
             }
+
             if !tasks.is_empty() {
                 let found = Job::Found {
                     queue,

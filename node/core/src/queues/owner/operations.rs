@@ -36,6 +36,7 @@ impl QueueOwner {
                 operated.is_partial = !is_told || is_owner && context.awaits_tasks(queue);
             }
         }
+
         if is_owner && operation == Operation::Delete {
             self.queues.retire_if_empty(context, queue);
             context

@@ -278,6 +278,7 @@ impl OwnedQueue {
             self.handoff.set_served(true);
         }
         self.fill_replica(context);
+
         let acked = self.feeds().acked_change(context);
         let before = self.store().open();
         if context.mesh.needs_replica() && self.feeds().replica().is_none() {
@@ -286,15 +287,18 @@ impl OwnedQueue {
             self.commits
                 .commit(context, &mut self.copy, acked, capacity);
         }
+
         if self.store().dead() > 0 {
             let count = dead_letters::displaced(context, self.store(), capacity, before);
             self.evict_dead_letters(context, count);
         }
+
         if self.arrival.has_unacked() && context.owns(self.name()) {
             self.handoff.stop(context);
             let is_alone = self.feeds().replica().is_none();
             self.arrival.ack(context, self.copy.name(), acked, is_alone);
         }
+
         if let Some(journal) = &mut context.journal
             && (self.commits.len() > 0 || self.arrival.has_unacked())
         {

@@ -261,6 +261,7 @@ impl Registry {
         while let Some(queue) = self.schedule.next_alarm(context.now) {
             self.get_mut(&queue).expect("a dropped queue has no alarm");
         }
+
         let count = if refused > 0 {
             RESTING_VISITS_IF_FULL
         } else {
@@ -274,6 +275,7 @@ impl Registry {
             self.get_mut(&queue);
             self.turn = queue;
         }
+
         let due = Vec::from_iter(self.schedule.awake().iter().cloned());
         for queue in &due {
             let owned = self
@@ -284,6 +286,7 @@ impl Registry {
             self.schedule.count(owned.watch().1, usage);
             owned.observe(context);
         }
+
         due
     }
 

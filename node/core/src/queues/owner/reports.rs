@@ -100,6 +100,7 @@ impl QueueOwner {
             };
             context.send(to, message);
         }
+
         let owned = self.queues.open(context, queue);
         let report = FailureReport {
             from,

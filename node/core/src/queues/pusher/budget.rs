@@ -212,6 +212,7 @@ impl Budget {
         let bytes = push.cost();
         self.tasks += 1;
         self.reserved_bytes += push.reserved_bytes();
+
         match push.source {
             Source::Pusher(client) | Source::Acked(client, _) => {
                 self.bytes += bytes;
@@ -280,6 +281,7 @@ impl Budget {
         let has_failed = outcome == Outcome::Unreplicated;
         self.tasks -= 1;
         self.reserved_bytes -= push.reserved_bytes();
+
         let client = match push.source {
             Source::Pusher(client) => client,
             Source::Acked(client, acked) => {
@@ -302,6 +304,7 @@ impl Budget {
         if let Some(name) = &push.share {
             self.shares.remove(name, bytes);
         }
+
         if let Some(pusher) = self.pushers.get_mut(&client) {
             let used = &mut pusher.used;
             let was_full = used.is_full(&context.limits);

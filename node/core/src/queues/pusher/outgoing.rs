@@ -265,6 +265,7 @@ impl Outgoing {
             self.is_full = false;
             self.progress_at = now;
         }
+
         for push in &committed {
             if self.sent > 0 {
                 self.sent -= 1;
@@ -281,6 +282,7 @@ impl Outgoing {
                 }
             }
         }
+
         invariant("committed tasks leave the window and the indexes", || {
             let left = self.bytes + self.sent + self.sent_bytes + self.keys.len() + self.used.len();
             !self.tasks.is_empty() || left == 0
@@ -407,6 +409,7 @@ impl Outgoing {
             let task = push.task.clone();
             tasks.push(NewEntry { previous, task });
         }
+
         tasks
     }
 

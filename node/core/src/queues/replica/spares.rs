@@ -164,6 +164,7 @@ impl Spares {
         invariant("spare copies wait for their turns", || {
             self.turns.is_empty() == self.queues.is_empty()
         });
+
         while !context.steps.is_spent() {
             let queue = self.turns.pop()?;
             let spares = self.queues.get_mut(&queue)?;
@@ -180,6 +181,7 @@ impl Spares {
                 return Some((queue, piece));
             }
         }
+
         if !self.is_empty() {
             context.steps.ask(context.now);
         }
@@ -236,6 +238,7 @@ impl Spare {
                 let tasks = copy.store.iter().take(context.steps.allowance());
                 let tasks = Vec::from_iter(tasks.map(|it| it.0));
                 context.steps.spend(tasks.len());
+
                 // If this copy has no idempotency keys, look up the keys and finished ids of its
                 // tasks in the queue's current replica. When an owner restarts the replication,
                 // only the old tasks move to this copy, while their keys and ids stay in the
@@ -248,10 +251,12 @@ impl Spare {
                     journal.note_gone(*owner, queue, ids, &moved);
                     journal.note_removed(queue, &tasks, |id| copy.store.cost(id));
                 }
+
                 if *parks {
                     context.park(queue, (&copy.store, &ids.deduplication), &moved);
                 }
                 copy.apply(&Change::Gone(tasks), context.now);
+
                 let is_over = copy.store.len() == 0 && former.stores().is_empty();
                 if is_over {
                     context.note_dropped(queue);

@@ -231,6 +231,7 @@ impl Worker {
             task.body = plain(&task.body).into();
         }
         self.given = self.given.next();
+
         let in_flight = self.in_flight.entry(task.id);
         let in_flight = in_flight.or_insert_with(|| InFlight::new(queue, self.given, now));
         let is_silent = self.silent.is_of(queue);
@@ -400,11 +401,13 @@ impl Worker {
             in_flight.times = in_flight.times.max(1);
             self.isolation.cancel(task.id);
         }
+
         in_flight.at = context.now;
         in_flight.is_late = false;
         if in_flight.reported != Some(task.mark) {
             in_flight.began_at = context.now;
         }
+
         // Send the first report of progress to the queue's owner at once, and batch later ones. The
         // owner must know of it to let the worker keep the task if this node is lost.
         match in_flight.reported.replace(task.mark) {
@@ -468,6 +471,7 @@ impl Worker {
         let mut had = Vec::from_iter(&self.in_flight);
         had.sort_unstable_by_key(|(id, it)| (it.number, **id));
         had.retain(|(id, _)| !unwritten.contains(id));
+
         let why = match had.len() {
             1 => FailureKind::CrashedAlone,
             _ => FailureKind::Crashed,

@@ -76,6 +76,7 @@ impl Workers {
         let client = by.at.1;
         let ended = (task, outcome);
         self.remember(&by, &ended);
+
         // Create the worker's state if it has none yet, because this report can be the first
         // command on its connection.
         let worker = self.clients.entry(client).or_default();

@@ -38,6 +38,7 @@ impl Workers {
             queue.clone(),
             credit.unwrap_or(SILENT_CREDIT),
         );
+
         let worker = self.clients.entry(client).or_default();
         if worker.credits().get(&queue).is_none() {
             // The call of `work` has refused the worker, which has too many queues. So undo the

@@ -98,6 +98,7 @@ impl Relay {
         invariant("the waiting outcomes are counted and limited", || {
             self.waiting.is_empty() == (self.count == 0) && self.count <= MAX_WAITING
         });
+
         let (_, by, worker) = key;
         let at = by.at;
         let relayed = match by.scope {

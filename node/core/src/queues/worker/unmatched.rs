@@ -66,6 +66,7 @@ impl Unmatched {
             None if is_full => return,
             _ => {}
         }
+
         let report = Report {
             by: by.clone(),
             mark: task.mark,

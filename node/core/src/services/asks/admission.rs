@@ -29,6 +29,7 @@ impl Asks {
             let reply = request.reply;
             return context.refuse(client, &Wrong { reply, text });
         }
+
         let body = request.body.clone();
         let may_retry = rule.idempotent;
         let (number, is_greedy) = self.add(context, client, request, may_retry);
@@ -76,12 +77,14 @@ impl Asks {
             deadline,
             otherwise,
         } = request;
+
         let service = context.compact_name(&service);
         self.last += 1;
         let number = self.last;
         invariant("each request has a new number", || {
             !self.open.contains_key(&number)
         });
+
         let asking = context.clients.get_mut(&client);
         let restricted = asking.as_ref().and_then(|it| it.rule.clone());
         let timeout = asking.as_ref().and_then(|it| it.timeout);
@@ -91,11 +94,13 @@ impl Asks {
         let patient = reply.is_patient().then(|| Patient::new(compact(&body)));
         let is_patient = patient.is_some();
         self.pending.bytes += patient.as_ref().map_or(0, |it| it.body.len());
+
         let time = deadline.unwrap_or(rule.deadline);
         let until = context.now + if is_patient { ENDLESS } else { time };
         let may_keep = may_retry && self.retry_bytes + body.len() <= context.limits.bytes;
         let retry_body = may_keep.then(|| compact(&body));
         self.retry_bytes += retry_body.as_ref().map_or(0, Bytes::len);
+
         let id = RequestId {
             requester: context.me.0,
             number,
@@ -121,6 +126,7 @@ impl Asks {
             is_over,
             is_hasty: time < rule.deadline,
         };
+
         let is_greedy = ask.share.as_ref().is_some_and(|(client, bytes)| {
             let request = (&service, *bytes);
             !self

@@ -38,6 +38,7 @@ impl Asks {
             let text = "this node has too many bytes of open requests: ask later".into();
             return self.end(context, number, Err((Code::Busy, text)));
         }
+
         let survey = Survey {
             body: compact(body),
             nodes: context
@@ -72,6 +73,7 @@ impl Asks {
         let Some(survey) = survey.filter(|it| it.nodes.contains(&node)) else {
             return;
         };
+
         survey.nodes.remove(&node);
         survey.asked += workers.len() as u32;
         survey.open += workers.len() as u32;
@@ -82,6 +84,7 @@ impl Asks {
             if let Some(client) = context.clients.get_mut(&ask.client) {
                 client.begin(&ask.reply.address, Some(self.last));
             }
+
             let message = Message::WorkFor {
                 id: ask.id,
                 worker: *worker,
@@ -95,6 +98,7 @@ impl Asks {
                 .push(std::cmp::Reverse((ask.until, self.last)));
             self.open.insert(self.last, ask);
         }
+
         self.end_if_complete(context, number);
     }
 
@@ -107,6 +111,7 @@ impl Asks {
         else {
             return;
         };
+
         survey.open -= 1;
         survey.replied += u32::from(outcome.is_ok());
         invariant("each asked worker has one outcome at most", || {

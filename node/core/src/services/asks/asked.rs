@@ -73,6 +73,7 @@ impl Counts {
             self.unsuccessful = None;
             return;
         };
+
         self.last_code = Some(code);
         match code {
             _ if is_without_reply(code) => {
@@ -217,6 +218,7 @@ impl Asked {
                 code: Code::NoWorker,
             })
         });
+
         let failed = self.services.iter().filter_map(|(name, counts)| {
             Some(Failing {
                 code: counts.last_code?,
@@ -224,6 +226,7 @@ impl Asked {
                 name: name.clone(),
             })
         });
+
         let mut all = Vec::from_iter(failed.chain(waiting));
         all.sort_by_key(|it| (it.name.clone(), !matches!(it.trouble, Trouble::Down(_))));
         all.dedup_by(|a, b| a.name == b.name);

@@ -110,6 +110,7 @@ impl Breakers {
             breaker.failures = breaker.failures.saturating_add(1);
             breaker.failed_at = now;
         }
+
         match breaker.open {
             None if most > 0 && breaker.failures >= most => {
                 breaker.open = Some((now + BREAKER_FIRST_WAIT, BREAKER_FIRST_WAIT));

@@ -23,6 +23,7 @@ impl Asks {
             let Some(ask) = self.open.get(&number) else {
                 continue;
             };
+
             let seconds = at.saturating_sub(ask.since).as_secs_f64();
             let where_it_is = match (ask.worker, ask.id.attempt) {
                 (Some(_), _) => "a worker has it and may still do it",
@@ -38,6 +39,7 @@ impl Asks {
             }
             self.end(context, number, Err((Code::Timeout, text)));
         }
+
         self.drop_old_deadlines();
         self.routes.shortcuts.handle_timeout(context);
         self.send_retries(context);
@@ -61,11 +63,13 @@ impl Asks {
             let text = "the node of its worker has gone: it may have been executed".into();
             self.fail_attempt(context, id.number, id.attempt, Code::WorkerLost, text);
         }
+
         for id in unsure {
             // Retry the request, because it may have been lost with its service's owner. If no time
             // is left for a retry, do nothing: the request soon ends at its deadline.
             self.retry(context, id.number);
         }
+
         for number in BTreeSet::from_iter(self.surveys.keys().copied()) {
             self.give_up_nodes(context, number, Code::WorkerLost, |it| gone.contains(it));
         }

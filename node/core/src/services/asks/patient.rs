@@ -179,11 +179,13 @@ impl Asks {
         let Some(ask) = self.open.get_mut(&number) else {
             return;
         };
+
         ask.owner = None;
         ask.worker = None;
         invariant("only requests without a deadline are pending", || {
             ask.patient.is_some()
         });
+
         let line = self
             .pending
             .services
@@ -210,6 +212,7 @@ impl Asks {
         if self.pending.next_tick.is_none_or(|at| context.now < at) {
             return;
         }
+
         let mut ended = Vec::new();
         self.pending.services.retain(|service, line| {
             for numbers in [&mut line.requests, &mut line.excess] {
@@ -218,6 +221,7 @@ impl Asks {
                     ended.extend(std::mem::take(numbers));
                 }
             }
+
             let waits = !line.requests.is_empty() || !line.excess.is_empty();
             let requester = context.me.0;
             let number = line.question;
@@ -246,6 +250,7 @@ impl Asks {
             } else if waits {
                 context.send(context.owner_of(service), question);
             }
+
             waits
         });
         self.pending.abandoned += ended.len();
@@ -336,11 +341,13 @@ impl Asks {
         if ask.owner.is_none() {
             return true;
         }
+
         // The request already counts as possibly lost. Still keep it open until `MAX_DEADLINE` has
         // passed since then, because it may just be waiting for a busy worker.
         if let Some(at) = patient.reported_at {
             return context.now < at + MAX_DEADLINE;
         }
+
         patient.reported_at = Some(context.now);
         let id = ask.id;
         let service = ask.service.clone();
@@ -357,6 +364,7 @@ impl Asks {
             self.deadlines
                 .push(Reverse((context.now + MAX_DEADLINE, number)));
         }
+
         true
     }
 }

@@ -149,6 +149,7 @@ impl Asks {
             return Route::Hub;
         }
         let owner = context.cached_owner_of(subject);
+
         // Go through the service's owner if it must count requests for the limit `in-flight`. Also
         // do so if this node is the owner, because the owner prefers idle local workers anyway.
         if owner == context.me || context.needs_owner(subject) {
@@ -161,6 +162,7 @@ impl Asks {
             if ask.patient.is_some() || ask.id.attempt > 0 {
                 return Route::Owner(owner);
             }
+
             let Routes {
                 shortcuts,
                 last_sent,
@@ -173,6 +175,7 @@ impl Asks {
                 Way::Wait => Route::Hold,
             };
         }
+
         match (subject == ask.service, context.reaches(owner)) {
             (false, false) => Route::Served,
             (true, false) => workers
@@ -213,10 +216,12 @@ impl Asks {
         if let Some(host) = ask.host.take() {
             routes.shortcuts.release(&ask.service, host);
         }
+
         let caller = ask.reply.caller(ask.client);
         if let Some(patient) = &mut ask.patient {
             patient.note_sent();
         }
+
         match route {
             Route::Owner(owner) => {
                 workers.report_used(context, owner, &ask.service);
@@ -328,17 +333,20 @@ impl Asks {
                 else {
                     return false;
                 };
+
                 let is_local = workers.serves(service) && !context.needs_owner(service);
                 let ask = self.open.get_mut(&id.number);
                 let Some(ask) = ask.filter(|it| it.id == *id && is_local) else {
                     return false;
                 };
+
                 ask.owner = None;
                 ask.worker = None;
                 self.send(id.number, body.0.clone());
                 true
             });
         }
+
         context.links = links;
         for (id, body) in direct {
             self.take_back(context, id, &body);
@@ -363,6 +371,7 @@ impl Ask {
         );
         context.note(self.id, Step::Asked(context.me));
         context.note(self.id, Step::Given(node));
+
         let direct = Direct {
             id: self.id,
             caller: self.reply.caller(self.client),

@@ -64,6 +64,7 @@ impl Asks {
         if let Some(search) = open.get_mut(&service) {
             search.missing.remove(&id);
         }
+
         // Permit only the current attempt, so that a resent request does not run twice. If the
         // requester has disconnected, still permit the request, as plain ZeroMQ would run it. The
         // exception is a number up to `fence`, because such a request may have been resent.
@@ -137,6 +138,7 @@ impl Asks {
                 }
             }
         }
+
         hosts.retain(|_, nodes| {
             nodes.retain(|it| mesh.is_live(*it) || mesh.is_cut_off_from(*it));
             !nodes.is_empty()
@@ -170,10 +172,12 @@ impl Asks {
             let fence = self.last;
             let searches = &mut self.searches;
             invariant("each search raises the fence", || fence > searches.fence);
+
             let search = searches.open.entry(service.clone()).or_default();
             searches.fence = fence;
             search.fence = fence;
             search.awaited = searches.hosts.get(&service).cloned().unwrap_or_default();
+
             // Besides the nodes that have asked for permission to run requests, ask this node,
             // whose workers need no permission. Also ask the service's owner, so that requests in
             // its queue are not resent and keep their place.
@@ -201,6 +205,7 @@ impl Asks {
         let Some(search) = search.filter(|it| it.fence == fence) else {
             return;
         };
+
         search.awaited.remove(&from);
         for id in found.iter().flatten() {
             search.missing.remove(id);
@@ -208,6 +213,7 @@ impl Asks {
         if found.is_some() && !search.awaited.is_empty() {
             return;
         }
+
         for id in self
             .searches
             .open

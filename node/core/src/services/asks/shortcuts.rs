@@ -99,6 +99,7 @@ impl Shortcuts {
         if known.is_some_and(|it| it.phase != Phase::Closed) {
             return;
         }
+
         let before = self.services.remove(&shortcut.service);
         let mut before = before.map(|it| it.hosts).unwrap_or_default();
         let mut seen = BTreeSet::new();
@@ -113,6 +114,7 @@ impl Shortcuts {
             }
         }));
         self.last += 1;
+
         let only = (hosts.len() == 1).then(|| (hosts[0].node, self.last));
         let former = before.into_iter().filter(|it| it.open > 0);
         hosts.extend(former.map(|it| Host { room: 0, ..it }));
@@ -275,6 +277,7 @@ impl Shortcuts {
             };
             context.send(first, Message::Fence(fence));
         }
+
         self.check_at(until);
         Wait {
             fence: number,

@@ -56,6 +56,7 @@ impl Pool {
         {
             return;
         }
+
         self.granted.at.insert(requester, context.now);
         let hosts = self.hosts(picked.0, context.rule(service).in_flight);
         let is_local = hosts.iter().any(|it| it.node == requester);

@@ -34,6 +34,7 @@ impl Pools {
         let live = context.mesh.live().clone();
         let is_gone = |node: Instance| node != me && !live.contains(&node);
         self.keep_nodes(context, |node| !is_gone(node));
+
         for pool in self.pools.values_mut() {
             pool.granted.keep_nodes(|node| !is_gone(node));
             pool.queue.retain(|request| {
@@ -45,6 +46,7 @@ impl Pools {
                 !is_lost
             });
         }
+
         self.pools.retain(|_, pool| !pool.is_empty());
         invariant("the owner counts each waiting request", || {
             self.waiting == self.pools.values().map(|it| it.queue.len()).sum::<usize>()

@@ -30,6 +30,7 @@ impl Workers {
         let Some(served) = self.service(worker, &service) else {
             return fail_gone(context, id);
         };
+
         let queue = &mut served.queue;
         let now = context.now;
         queue.retain(|it| !it.is_pinned || now < it.until);
@@ -38,6 +39,7 @@ impl Workers {
             let text = "too many requests wait for this worker: ask later".into();
             return context.fail(id, Code::Busy, text);
         }
+
         queue.push_back(Queued {
             id,
             caller: None,

@@ -85,6 +85,7 @@ impl Workers {
         let Some(scope) = self.scope_or_deny(context, client, id) else {
             return;
         };
+
         context.note(id, Step::Answered(client));
         let number = id.number;
         let failed = Message::Failed {
@@ -112,6 +113,7 @@ impl Workers {
         let Some(scope) = self.scope_or_deny(context, client, id) else {
             return false;
         };
+
         let requester = Instance(id.requester);
         let number = id.number;
         let body = match answer {
@@ -129,6 +131,7 @@ impl Workers {
         if is_last {
             context.note(id, Step::Answered(client));
         }
+
         let message = match scope {
             Some(scope) => Message::AnswerWithin {
                 scope,
@@ -213,6 +216,7 @@ pub(super) fn write_request(context: &mut Context, worker: ClientId, request: &Q
         let head = id.with_numbers(times.map(|it| it.as_millis() as u32));
         return context.write(worker, &[head.as_bytes()], body);
     }
+
     match &mut client.majordomo {
         Some(ready) => {
             let frames = ready.request(id.as_str(), context.now);

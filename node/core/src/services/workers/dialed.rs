@@ -61,6 +61,7 @@ impl Dialed {
                     State::IdleSince(_) => requester.is_some() && it.requester == requester,
                 }
         });
+
         let (client, connection) = ready.min_by_key(|(_, it)| it.state == State::Unused)?;
         invariant("a dialed connection serves one requester", || {
             connection.requester.is_none() || connection.requester == requester
@@ -191,6 +192,7 @@ impl Workers {
         let Some(dialed) = self.dialed.get_mut(&worker) else {
             return;
         };
+
         dialed.connections.remove(&client);
         if lost.is_some() {
             // Close the worker's idle connections, too. A connection has broken during a request,
@@ -203,6 +205,7 @@ impl Workers {
                 stays
             });
         }
+
         self.review_dialed(context, worker);
         if let Some(id) = lost {
             context.fail(id, Code::WorkerLost, super::WORKER_GONE.into());

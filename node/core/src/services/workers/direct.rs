@@ -59,16 +59,19 @@ impl Workers {
             let body = direct.body;
             return context.send(requester, Message::Declined { id, body });
         };
+
         let service = direct.service;
         let until = context.now + direct.patience.0;
         let request = Queued::new(id, Some(direct.caller), until, direct.margin, direct.body);
         let served = self.service(client, &service).expect("it was picked");
         served.queue.push_back(request);
         served.direct.unreported += 1;
+
         let owner = served.owner;
         served.direct.is_contested = has_rivals && owner != context.me;
         let may_wait = direct.series.is_some() && served.direct.unreported == 1;
         self.hand_over(context, client, &service);
+
         match may_wait && owner != context.me {
             true => {
                 _ = self
@@ -90,6 +93,7 @@ impl Workers {
         if self.is_retiring || context.needs_owner(service) || !context.mesh.is_live(requester) {
             return None;
         }
+
         let pool = self.pools.get_mut(service)?;
         let has_rivals = pool.has_several() || direct.series.is_none();
         let worker = match direct.series {

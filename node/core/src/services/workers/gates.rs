@@ -116,6 +116,7 @@ impl Workers {
             gate.fence = gate.fence.map(|it| it.max(fence));
             found.extend(gate.held.iter().map(|it| it.request.id));
         }
+
         for (client, worker) in &self.workers {
             let in_flight = worker.in_flight.iter();
             found.extend(
@@ -130,6 +131,7 @@ impl Workers {
                 found.extend(served.queue.iter().map(|it| it.id));
             }
         }
+
         Some(found)
     }
 

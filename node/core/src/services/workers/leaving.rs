@@ -144,12 +144,14 @@ impl Workers {
             let due = due.filter(|it| !it.1.queue.iter().any(|it| it.is_pinned));
             pausing.extend(due.map(|(service, it)| (*client, service.clone(), it.credit)));
         }
+
         for (client, services) in &self.leaving.paused {
             let due = services
                 .iter()
                 .filter(|it| pause == Pause::Nobody || needed.contains(it.0));
             returning.extend(due.map(|(service, credit)| (*client, service.clone(), *credit)));
         }
+
         for (client, service, credit) in pausing {
             self.stop_serving(context, client, &service);
             self.leaving
@@ -158,6 +160,7 @@ impl Workers {
                 .or_default()
                 .insert(service, credit);
         }
+
         for (client, service, credit) in returning {
             invariant("a paused worker is not registered", || {
                 self.service(client, &service).is_none()

@@ -35,6 +35,7 @@ impl Workers {
         let live = context.mesh.live();
         self.free.retain(|(owner, ..)| live.contains(owner));
         self.pools.keep_nodes(|node| live.contains(&node));
+
         for (client, worker) in &mut self.workers {
             for (service, served) in &mut worker.services {
                 let owner = context.owner_of(service);

@@ -72,11 +72,13 @@ impl Workers {
             self.release(context, holder, id);
             return;
         }
+
         let at = (context.me, client);
         let client = context.clients.get(&client);
         let scope = client.and_then(|it| it.scope.clone());
         let by = Reporter { at, scope };
         self.answered.note(&by, id);
+
         let sibling = client.and_then(|it| it.siblings.last());
         match sibling.filter(|(node, _)| context.mesh.live().contains(node)) {
             Some((node, worker)) => self.send_reports(context, node, &by, Some(worker), vec![id]),

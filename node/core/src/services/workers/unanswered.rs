@@ -27,6 +27,7 @@ impl Workers {
         if self.next_check.take_if(|at| *at <= context.now).is_none() {
             return;
         }
+
         let routers = self
             .workers
             .keys()
@@ -36,6 +37,7 @@ impl Workers {
             self.check_unanswered(context, *worker);
             self.close_surplus(context, *worker);
         }
+
         let is_busy = routers.iter().any(|it| self.in_flight_of(*it) > 0);
         if is_busy || self.dialed.values().any(|it| it.is_used()) {
             self.next_check = Some(context.now + ROUTER_CHECK_EVERY);
@@ -51,6 +53,7 @@ impl Workers {
         let Some(worker) = self.workers.get_mut(&client) else {
             return;
         };
+
         let mut overdue = worker.in_flight.values().filter(|it| it.is_overdue).count();
         let mut abandoned = Vec::new();
         let mut freed = Vec::new();
@@ -64,6 +67,7 @@ impl Workers {
             if context.mesh.is_live(node) {
                 request.requester_seen = now;
             }
+
             if age < ROUTER_CHECK_EVERY || is_serial && !is_due {
                 continue;
             } else if request
@@ -74,6 +78,7 @@ impl Workers {
                 abandoned.push(*id);
                 continue;
             }
+
             questions.entry(node).or_default().push(*id);
             if is_due && !request.is_overdue && !is_serial && overdue < MAX_OVERDUE {
                 request.is_overdue = true;
@@ -81,11 +86,13 @@ impl Workers {
                 freed.push(request.service.clone());
             }
         }
+
         for (node, requests) in questions {
             if node == context.me || context.reaches(node) {
                 context.tell(node, Waiting::Unanswered(requests));
             }
         }
+
         for service in freed {
             self.free_credit(context, client, service);
         }

@@ -64,6 +64,7 @@ impl Copies {
         let now = context.now;
         self.check_split(context);
         self.values.plan_notifying(now);
+
         let listed_for = match self.state_bytes() > self.slices.budgets.partition_bytes() / 4 * 3 {
             true => Time::ZERO,
             false => ORIGIN_LISTED_FOR,
@@ -81,6 +82,7 @@ impl Copies {
                 log.forget_origins(|origin| context.is_long_gone(origin));
             }
         }
+
         self.slices.last = slice;
         self.slices.bytes.insert(slice, bytes);
     }

@@ -56,6 +56,7 @@ pub(super) fn place(
     let Some(stamp) = stamp.filter(|it| !has_expired(record, name, *it, values, now)) else {
         return Some((record.clone().emptied(), entered));
     };
+
     let age = values.clock().read(now).since(written);
     let may_have_lost = last == Stamp::ZERO && incomplete_since.is_some_and(|it| it + age > now);
     if may_have_lost && delay >= TRANSIT && may_postpone(record, values) {
@@ -66,6 +67,7 @@ pub(super) fn place(
         failed.header.publisher = 0;
         return Some((failed, entered));
     }
+
     Some((record.clone(), values.give_stamp(record, stamp, now)))
 }
 

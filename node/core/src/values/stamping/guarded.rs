@@ -32,6 +32,7 @@ pub(super) fn place(
     let (Mark::Acked(key), _) = marked(span.topic(&record.body))? else {
         return None;
     };
+
     let guard = Guard::of_key(key)?;
     let first = plain(&record.body);
     let name = name_of(&first_in(&first)?, &first);
@@ -47,6 +48,7 @@ pub(super) fn place(
             return Some((record.emptied(), entered));
         }
     }
+
     let body = Bytes::from([&first, &record.body[span.end as usize..]].concat());
     record.header.length = body.len() as u32;
     record.body = body.into();

@@ -98,6 +98,7 @@ impl Store {
         let Some(mut changed) = self.index.changed.take() else {
             return Default::default();
         };
+
         let share = match std::mem::take(&mut changed.is_unlimited) {
             true => usize::MAX,
             false => SHARE_BYTES,
@@ -114,6 +115,7 @@ impl Store {
         {
             self.add_rows(&mut batch, &mut changed, partition, rest, None);
         }
+
         batch.room = share;
         let is_moving = std::mem::take(&mut changed.is_moving) && changed.has_left;
         let mut last = None;
@@ -129,6 +131,7 @@ impl Store {
             batch.spend(skipped * weight * SKIPPED_BYTES);
             last = name;
         }
+
         changed.has_left = !changed.is_empty();
         self.index.changed = Some(changed);
         (batch.partitions, batch.keys)
@@ -165,6 +168,7 @@ impl Store {
             // If not even a tombstone of the topic is left, also write the partition's own row.
             // That row preserves the highest stamp of such removed topics.
             needs_seen |= topic.is_none() && copy.is_some();
+
             let right = match written {
                 Written::UpTo(stamp) => Some(stamp),
                 Written::Nothing | Written::Outdated => None,
@@ -180,16 +184,19 @@ impl Store {
             {
                 rest.topics.insert(name.clone(), Written::UpTo(last));
             }
+
             let sizes = rows.entries.iter().map(|it| bytes_of(&it.1));
             let bytes = sizes.sum::<usize>().max(ROW_BYTES);
             batch.spend(bytes);
             rest.bulk = rest.bulk.saturating_sub(bytes);
+
             let all = batch.rows_of(partition);
             let name = name.to_bytes();
             all.new_topics
                 .extend((written == Written::Nothing).then(|| name.clone()));
             all.topics.insert(name, rows);
         }
+
         if needs_seen || rest.topics.is_empty() {
             let seen = self
                 .copies
@@ -199,6 +206,7 @@ impl Store {
             all.seen = seen;
             all.keeps_seen = false;
         }
+
         if !rest.topics.is_empty() {
             return changed.put_back(partition, rest);
         }

@@ -101,6 +101,7 @@ impl Changed {
         if after == before {
             return;
         }
+
         // If a topic has only lost old messages, do not rewrite its other rows, so that lowering
         // `keep` works on a full disk. The stamp of the dropped messages (`forgotten`) can wait for
         // the topic's next row, because the remaining messages have later stamps.

@@ -15,12 +15,14 @@ impl Store {
         let mut items = 0;
         let mut silent_ms = 0;
         put(&mut bytes, [self.topics_in(partition) as u64]);
+
         let copy = self.copies.get(&partition).into_iter();
         for topic in copy.flat_map(|it| it.topics.values()) {
             let counts = [topic.name.len(), topic.hidden(), topic.entries().len()];
             put(&mut bytes, counts.map(|it| it as u64));
             put(&mut bytes, [topic.forgotten.get(), topic.fingerprint.0]);
             bytes.extend_from_slice(&topic.name);
+
             for it in topic.all() {
                 put(
                     &mut bytes,
@@ -32,17 +34,20 @@ impl Store {
                     ],
                 );
             }
+
             items += topic.entries().len().max(1);
             if topic.messages() > 0 {
                 silent_ms = silent_ms.max(age_ms(topic.touched(), now));
             }
         }
+
         let mut keys = Vec::from_iter(self.keys.of(partition));
         keys.sort_unstable_by_key(|it| it.0);
         for (key, it) in &keys {
             bytes.extend_from_slice(&key.to_le_bytes());
             put(&mut bytes, [it.id.0.0, it.id.1.get(), it.stamp.get()]);
         }
+
         let hash = blake3::hash(&bytes);
         let hash = u128::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]));
         (Digest { hash, silent_ms }, items + keys.len())

@@ -60,6 +60,7 @@ impl Store {
             budget.spend(self.topics_in(self.searched));
             self.expire(self.searched, now);
         }
+
         invariant("each topic is in exactly one list of the index", || {
             self.index.names.len() == self.stats().topics + self.index.ended.by_silence.len()
         });
@@ -75,6 +76,7 @@ impl Store {
         let Some(copy) = self.copies.get_mut(&partition) else {
             return;
         };
+
         let has_waited = copy.merged_at + RULE_GRACE <= now;
         copy.is_lasting = true;
         let is_over = |topic: &&Topic| {
@@ -85,6 +87,7 @@ impl Store {
                 _ => has_waited && has_expired(topic, Some(RULE_GRACE), now),
             }
         };
+
         let over = copy.topics.values().filter(is_over);
         let over = Vec::from_iter(over.map(|topic| topic.name.clone()));
         over.iter().for_each(|name| self.forget_topic(name, now));

@@ -76,6 +76,7 @@ impl Kinship {
         if [Fingerprint::EMPTY, theirs.fingerprint].contains(&own.fingerprint) {
             return theirs.fingerprint;
         }
+
         // A copy that brings nothing new changes no cursor, so a merge can be repeated.
         if self.own_covers
             && !self.prefers_theirs
@@ -83,6 +84,7 @@ impl Kinship {
         {
             return own.fingerprint;
         }
+
         let mut bases = [
             self.own_covers.then_some(own),
             self.theirs_covers.then_some(theirs),

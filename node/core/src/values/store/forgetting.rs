@@ -101,6 +101,7 @@ impl Store {
                 }
             });
         }
+
         self.enforce_limits(spared, now);
     }
 
@@ -293,6 +294,7 @@ impl Store {
             budget.spend(1);
             self.remove_ended(&name, clock(now) < since + DELETION_LIFETIME);
         }
+
         self.early_drops.review(now);
         self.keys.expire(budget, now);
         while !self.keys.are_held()

@@ -106,6 +106,7 @@ impl Keys {
                 self.forget_oldest(Time::MAX);
             }
         }
+
         Noted { is_new, resend }
     }
 

@@ -41,6 +41,7 @@ impl Store {
         let Some(copy) = self.copies.get(&partition) else {
             return Contents::default();
         };
+
         let keys = self.keys.of(partition).map(|(key, it)| Key {
             key,
             origin: it.id.0,
@@ -49,6 +50,7 @@ impl Store {
             age_ms: age_ms(it.at, now),
             follows: it.displaced,
         });
+
         let mut keys: Vec<Key> = keys.collect();
         keys.sort_unstable_by_key(|it| (it.stamp, it.key));
         let topics = copy.topics.values().flat_map(|it| export(it, now));
@@ -147,11 +149,13 @@ impl Store {
         if listed.clone().any(|it| it.len() > 1) {
             self.note_split(now);
         }
+
         let (resends, mut is_new) = self.merge_keys(partition, &other.keys, now);
         let copy = self.copies.get_or_default(partition);
         copy.forgotten = copy.forgotten.max(other.forgotten).max(other.converted);
         let kinship = Kinship::of(&copy.ancestry, &other.ancestry.0, precedence);
         is_new |= copy.ancestry.merge(&other.ancestry.0);
+
         // Find the local topics with a message that has turned out to be a publisher's resend. They
         // are merged below even if `other` lacks them, so that the resend gets the stamp of its
         // original.
@@ -165,11 +169,13 @@ impl Store {
         for parts in listed.chain(hit.chunks(1)) {
             is_new |= self.merge_listed(partition, parts, &resends, kinship, now);
         }
+
         let copy = self.copies.get_or_default(partition);
         for it in other.finished {
             let at = since(it.age_ms, now);
             is_new |= copy.numbers.insert(it.origin, 1..=it.last.get(), at);
         }
+
         copy.latest = copy.latest.max(copy.forgotten);
         self.stamps.observe(copy.latest, now);
         copy.merged_at = now;
@@ -198,6 +204,7 @@ impl Store {
             let age = nanos(Time::from_millis(theirs.silent_ms));
             self.stamps.estimate(last.stamp.saturating_add(age), now);
         }
+
         let rule = self.rules.rule_of(&theirs.name);
         let keep_for = rule.and_then(|it| it.keep_for);
         let length = Length {
@@ -218,6 +225,7 @@ impl Store {
                 is_changed || topic.fingerprint != own.fingerprint
             });
         copy.latest = copy.latest.max(theirs.forgotten);
+
         for entry in &theirs.entries {
             copy.latest = copy.latest.max(entry.stamp);
             let at = since(theirs.silent_ms, now);
@@ -249,6 +257,7 @@ impl Store {
             is_new |= noted.is_new;
             resends.extend(noted.resend.map(|later| (later, it.key)));
         }
+
         let first = |(it, key): (Attempt, u128)| {
             Some((it.id, (it.displaced, *self.keys.get(partition, key)?)))
         };
@@ -396,6 +405,7 @@ fn lower_resends(entries: &mut [Entry], resends: &Resends) {
     if !entries.iter().any(is_resend) {
         return;
     }
+
     let stamps = BTreeSet::from_iter(entries.iter().map(|it| it.stamp));
     for entry in entries {
         match resends.get(&entry.id()) {

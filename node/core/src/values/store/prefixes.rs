@@ -75,6 +75,7 @@ impl Store {
             }
             listed += 1;
         }
+
         if names.next().is_some() {
             found = among.clone();
         }

@@ -33,6 +33,7 @@ impl Store {
         let Some(new) = &mut self.keys.new else {
             return Vec::new();
         };
+
         let taken = Vec::from_iter(new.range((partition, 0)..=(partition, u128::MAX)).copied());
         taken.iter().for_each(|it| _ = new.remove(it));
         let keys = taken.into_iter().filter_map(|(_, key)| {
@@ -64,6 +65,7 @@ impl Store {
         let arrived = has_arrived.then(|| self.export(partition, now));
         let latest = self.latest_stamp(partition);
         self.forget(partition);
+
         let changed = self.index.changed.take();
         let new_keys = self.keys.new.take();
         let key = |it: KeyRow| Key {
@@ -74,11 +76,13 @@ impl Store {
             age_ms: clocks.elapsed.saturating_sub(it.at),
             follows: it.follows,
         };
+
         // Suspend the expiry of idempotency keys, as after a network partition. Absent nodes may
         // store resends of the same messages, which only the loaded keys can reveal.
         if !keys.is_empty() {
             self.note_split(now);
         }
+
         let keys = keys.into_iter().map(key).collect();
         self.merge_copy(
             partition,
@@ -153,12 +157,14 @@ pub(super) fn topic_rows(
         shown: (topic.hidden() > 0).then(|| topic.entries().len()),
         fingerprint: topic.fingerprint,
     };
+
     let rank = |it: &topic::Entry| (it.stamp, it.origin.0, it.number);
     let Some(first) = topic.all().next() else {
         let stay_from = None;
         let entries = vec![((Stamp::ZERO, 0, MessageSeq::ZERO), row(None))];
         return TopicRows { stay_from, entries };
     };
+
     let new = topic.all().rev().take_while(|it| Some(it.stamp) > written);
     // Give each row the fingerprint up to its own message, because a batch can end after any row.
     let mut rest = topic.fingerprint;
@@ -199,6 +205,7 @@ pub(in crate::values) fn topic_entries(
             message,
         })
     });
+
     let mut topic = TopicEntries {
         name: name.to_vec(),
         silent_ms: match is_live {

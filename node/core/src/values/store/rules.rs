@@ -47,6 +47,7 @@ impl Store {
                 }
             }
         }
+
         let topics = self.copies.values().flat_map(|it| it.topics.values());
         self.index.set_feeds(self.rules.rules(), topics);
         self.former = Some((before, dropped.iter().collect()));

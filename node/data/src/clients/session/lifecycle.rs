@@ -126,6 +126,7 @@ pub(super) fn profile(shaken: &Shaken) -> Profile {
         _ if shaken.peer.ip().is_loopback() => Route::Loopback,
         _ => Route::Network,
     };
+
     let opening = match endpoint.filter(|it| it.connects()) {
         Some(endpoint) if endpoint.config.failover => Opening::Contested,
         Some(_) => Opening::Dialed,

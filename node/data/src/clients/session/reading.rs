@@ -37,11 +37,13 @@ impl Session<'_> {
             if !self.may_read() || !self.hold.may_grow()? {
                 return Ok(());
             }
+
             let read = match self.is_scattered && self.driver.incomplete.read_limit().is_none() {
                 true => self.read_backlog()?,
                 false => self.read_once()?,
             };
             self.drained = matches!(read, Read::Blocked);
+
             match read {
                 Read::Blocked => return Ok(()),
                 Read::Closed => return Err(CloseReason::PeerClosed),
@@ -59,6 +61,7 @@ impl Session<'_> {
                     self.is_scattered = records() - before >= MANY_RECORDS;
                 }
             }
+
             if self.pipe.is_drained() {
                 self.drained = true;
                 self.has_subscribed = true;
@@ -110,6 +113,7 @@ impl Session<'_> {
             count += usize::from(matches!(command_parts(body), Some((b"PONG", _))));
             ControlFlow::Continue(())
         })?;
+
         let has_ended = !self.scanned.spans.is_empty();
         self.hold.update(self.pipe.incomplete(), has_ended);
         if count > 0 {
@@ -130,11 +134,13 @@ impl Session<'_> {
             }
             self.take_notices(&chunk, &mut spans)?;
         }
+
         let received = &self.handle.received_messages;
         received.set(received.get() + spans.len() as u64);
         if let Some(import) = &self.import {
             chunk = import.translate(chunk, &mut spans);
         }
+
         if self.kind.subscribes() {
             for span in &spans {
                 for request in Request::of_message(&chunk, span) {
@@ -153,11 +159,13 @@ impl Session<'_> {
             };
             self.driver.handle(Input::ClientSent(self.id, messages));
         }
+
         for excess in &scanned.excess {
             self.refuse_excess(excess);
         }
         let has_messages = !spans.is_empty();
         self.tell(connection::Input::Received { has_messages })?;
+
         // The list of positions is reused; the bytes are not kept.
         self.scanned.spans = spans;
         Ok(())

@@ -94,6 +94,7 @@ pub(super) fn rows_in(
             rows.read(key, checked.verify(key, value)?)?;
         }
     }
+
     if count != expected {
         return Err(FileError::Damaged(format!(
             "it has {count} of {expected} rows"

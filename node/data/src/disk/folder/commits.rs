@@ -80,10 +80,12 @@ impl Folder {
             self.give_up_wal(&error);
             return Ok(false);
         }
+
         self.progress.note_written(record.size());
         // A record is worth nothing without its database.
         self.with_file(|_| Ok(()))?;
         self.unfolded.records.push(record);
+
         let now = Instant::now();
         self.unfolded.times.get_or_insert((now, now)).1 = now;
         Ok(true)

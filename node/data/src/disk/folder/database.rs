@@ -92,6 +92,7 @@ impl Folder {
                 "its files were removed",
             ));
         }
+
         if data.exists() {
             fs::rename(&data, self.unused_name(STALE))?;
         }

@@ -32,6 +32,7 @@ impl Folder {
         if file.is_none() {
             return Ok(());
         }
+
         let commits = lock.as_ref().and_then(witnessed);
         let read = || DataFile::inspect(&data, Limits::of_process(memory).to_check_in(path));
         let found = (!may_be_in_use(&data)).then(|| read().map_err(with_bad_sectors));

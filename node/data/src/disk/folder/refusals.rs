@@ -28,6 +28,7 @@ pub(super) fn check_stamp(
             found.name, found.cluster
         )));
     }
+
     Ok(())
 }
 

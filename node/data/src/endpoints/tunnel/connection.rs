@@ -110,6 +110,7 @@ impl Connection<'_> {
         let wake = driver.tunnels.register(id);
         let mut checks = interval_at(Instant::now() + CHECK_EVERY, CHECK_EVERY);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         while !self.is_done() {
             let Some(status) = driver.tunnel(|it| it.status(id)) else {
                 break;
@@ -120,6 +121,7 @@ impl Connection<'_> {
                 self.writing = Writing::Ended;
                 continue;
             }
+
             let reads = self.is_reading && status.room > 0;
             let writes = !status.unwritten.is_empty();
             tokio::select! {
@@ -147,6 +149,7 @@ impl Connection<'_> {
                 tokio::task::yield_now().await;
             }
         }
+
         driver.tunnels.unregister(id);
     }
 

@@ -57,6 +57,7 @@ pub(super) async fn ask(
                 header.clear();
             }
         }
+
         Err(AskError::TooLarge)
     };
     let answer = tokio::time::timeout(patience, answer).await;
@@ -74,6 +75,7 @@ impl Answer {
             Err(httparse::Error::TooManyHeaders) => return Err(AskError::TooLarge),
             Err(_) => return Err(AskError::NotHttp),
         }
+
         let status = response.code.and_then(|it| StatusCode::from_u16(it).ok());
         let fields = response.headers.iter().map(|it| {
             let value = String::from_utf8_lossy(&it.value[..it.value.len().min(MAX_VALUE_BYTES)]);

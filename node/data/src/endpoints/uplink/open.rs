@@ -115,6 +115,7 @@ async fn shake_hands(
             // The handshake needs up to two more round trips.
             result = timeout(limit.saturating_mul(2), shaken).await;
         }
+
         match result {
             Ok(Err(HandshakeError::Closed(_))) if began.elapsed() >= HUB_GIVES_UP => {
                 return Err(format!("{TOO_SLOW}, or else check the keys and any proxy"));

@@ -173,6 +173,7 @@ async fn probe(driver: &Driver, index: usize) -> Result<(), Failure> {
         is_last: false,
         shift: 0,
     };
+
     let mut round = Round::new(&first_hops, index..index + 1, start);
     let mut last = Failure::from(String::new());
     while let Some((_, outcome)) = round
@@ -188,6 +189,7 @@ async fn probe(driver: &Driver, index: usize) -> Result<(), Failure> {
             Outcome::Unknown(why) => routes.unknown(&why).into(),
         };
     }
+
     Err(last)
 }
 

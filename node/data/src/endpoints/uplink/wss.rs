@@ -66,6 +66,7 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
         UnknownIssuer, UnsupportedSignatureAlgorithmContext,
         UnsupportedSignatureAlgorithmForPublicKeyContext,
     };
+
     let invalid = match error.get_ref().and_then(|it| it.downcast_ref()) {
         Some(Error::InvalidCertificate(invalid)) => invalid,
         Some(Error::AlertReceived(alert)) => {
@@ -77,6 +78,7 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
         }
         _ => return format!("no TLS server answers ({error}): {NO_TLS}").into(),
     };
+
     let problem = match invalid {
         UnknownIssuer | BadSignature if has_ca => {
             "has an unknown issuer: add the issuer's certificate to the file in uplink-ca. The \
@@ -121,6 +123,7 @@ fn explain(answer: &Answer, has_proxy: bool) -> String {
             _ => text,
         };
     }
+
     let mut logins = answer.values("www-authenticate");
     let (problem, remedy) = match status.as_u16() {
         401 if logins.any(|it| it.contains("realm=\"zmesh\"")) => {

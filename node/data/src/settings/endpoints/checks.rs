@@ -17,6 +17,7 @@ pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), Co
         let problem = format!("at most {MAX_ENDPOINTS}");
         return Err(ConfigError { setting, problem });
     }
+
     for (index, endpoint) in all.iter().enumerate() {
         let conflict = || {
             all[..index]
@@ -30,6 +31,7 @@ pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), Co
             return Err(ConfigError { setting, problem });
         }
     }
+
     Ok(())
 }
 
@@ -149,6 +151,7 @@ impl Endpoint {
         } else if let Some(group) = &self.group {
             return RuleSubject::Group(group).problem().map(String::from);
         }
+
         let name = self.name()?.as_bytes();
         match self.pattern()? {
             Req => wrong_service_name(name),
@@ -173,6 +176,7 @@ impl Endpoint {
         if self.role == Role::Bind || other.role == Role::Bind {
             return Some("another endpoint or tunnel has this address: give each its own".into());
         }
+
         let overlap = self.overlap_with(other)?;
         match [self.pattern()?, other.pattern()?] {
             [Pub, Sub] | [Sub, Pub] => Some(format!(

@@ -77,6 +77,7 @@ impl FromStr for ProxyUrl {
         if user.contains(&b':') {
             return Err("must have no password: name its file in uplink-proxy-password-file");
         }
+
         let uri = address.trim_end_matches('/').parse::<Uri>().ok();
         let uri = uri.filter(|it| it.scheme().is_none()).ok_or(FORM)?;
         Ok(Self {

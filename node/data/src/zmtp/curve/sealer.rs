@@ -72,6 +72,7 @@ impl Sealer {
         let expected = (2 * waits).min(WRITE_BYTES + WRITE_BYTES / 8);
         self.outgoing
             .reserve(expected.max(first) + 2 * OVERHEAD_BYTES);
+
         while self.outgoing.len() < WRITE_BYTES
             && let Some(first) = plain.front_mut()
         {
@@ -81,12 +82,14 @@ impl Sealer {
                 plain.pop_front();
                 continue;
             };
+
             first.advance(frame.header);
             let length = frame.length as usize;
             self.outgoing_plain += frame.header + length;
             if length > WRITE_BYTES && self.budget.is_some() {
                 return self.seal_large(frame.flags, length);
             }
+
             let put = |buffer: &mut BytesMut| {
                 let moved = move_front(plain, length, buffer);
                 debug_assert_eq!(moved, length, "an incomplete frame");

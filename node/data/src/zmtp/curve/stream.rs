@@ -108,6 +108,7 @@ impl Encrypted {
         let missing = need.saturating_sub(incoming.len());
         let ahead = GROWTH_BYTES.max(incoming.len());
         incoming.reserve(missing.min(ahead).max(READ_BYTES));
+
         let room = incoming.capacity() - incoming.len();
         match read(incoming) {
             Ok(0) => return true,
@@ -115,6 +116,7 @@ impl Encrypted {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.drained = true,
             Err(error) => opener.failed = Some(error),
         }
+
         let need = opener.need(0, most).ok();
         let arrived = opener.incoming.len();
         if need.is_none_or(|need| (1..=arrived).contains(&need)) {
@@ -188,10 +190,12 @@ impl Encrypted {
             }
             None => {}
         }
+
         let sealer = self.sealer.get().ok_or(io::ErrorKind::WouldBlock)?;
         while let Some(left) = sealer.plain.pop_back() {
             out.push_front(left);
         }
+
         let written = write(&sealer.outgoing)?;
         sealer.outgoing.advance(written);
         match sealer.is_writing() {

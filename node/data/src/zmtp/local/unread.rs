@@ -130,11 +130,13 @@ impl Account {
             (Arc::clone(self), Vec::new())
         });
         items.push(item);
+
         let holders = ledger.holders.entry(item).or_default();
         *holders += 1;
         if *holders == 1 {
             ledger.bytes += bytes;
         }
+
         // A single answer may be larger than the budget.
         if ledger.accounts.len() > 1 {
             ledger.shrink_to(self.all.budget, u64::MAX);

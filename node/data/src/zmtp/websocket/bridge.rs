@@ -104,6 +104,7 @@ impl Bridge {
                 Poll::Pending => Ready::EMPTY,
             };
         }
+
         if interest.is_writable() && channels.frames.poll_reserve(context).is_ready() {
             ready |= Ready::WRITABLE;
         }

@@ -63,6 +63,7 @@ pub(in crate::control) async fn list(
             Err(_) => all.silent.push(name),
         }
     }
+
     for task in all.tasks.split_off(query.limit().min(all.tasks.len())) {
         all.unlisted += 1;
         all.unlisted_ids.extend(query.ids.then_some(task.id));
@@ -81,6 +82,7 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
                 .find_dead_tasks(&name, &reason, range, driver.now())
         })
     };
+
     let (tasks, count) = shared.data.ask(ask).await?;
     let (listed, unlisted) = tasks.split_at(query.limit().min(tasks.len()));
     let shape = |task: &DeadTask| {
@@ -96,6 +98,7 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
             truncated: preview.truncated,
         }
     };
+
     let ids = unlisted.iter();
     Some(report::DeadTasks {
         tasks: listed.iter().map(shape).collect(),
@@ -122,6 +125,7 @@ pub(in crate::control) async fn part(
     if let Some(part) = part_at(&shared, &query).await? {
         return Ok(Json(part).into_response());
     }
+
     let parts = [
         ("queue", query.queue),
         ("id", query.id),
@@ -141,6 +145,7 @@ pub(in crate::control) async fn part(
             }
         }
     }
+
     Ok(refusal.into_response())
 }
 
@@ -166,6 +171,7 @@ fn part_of(task: &DeadTask, offset: usize) -> report::DeadTaskPart {
         data.extend_from_slice(&rest[..rest.len().min(PART_BYTES - data.len())]);
         total += frame.len();
     }
+
     report::DeadTaskPart {
         id: task.id.shown(0),
         attempts: task.attempts,

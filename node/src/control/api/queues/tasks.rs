@@ -103,6 +103,7 @@ async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::Waitin
             false => it.queues().waiting_tasks(&name, limit, driver.now()),
         })
     };
+
     let shape = |task: WaitingTask| {
         let preview = Preview::of(&task.body);
         report::WaitingTask {

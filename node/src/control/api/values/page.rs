@@ -63,6 +63,7 @@ impl Page {
             next = Some(topics[last].0.clone());
             topics.truncate(last + 1);
         }
+
         // The readers of one large value share it.
         let messages = topics.iter_mut().flat_map(|it| &mut it.1);
         for message in messages.filter(|it| it.len() > ARENA_BYTES) {
@@ -87,6 +88,7 @@ impl Page {
             let messages = lengths.into_iter().map(take).collect::<Option<_>>()?;
             topics.push((raw(&name), messages));
         }
+
         let next = head.values.next.as_ref().map(raw);
         let page = Self::charged(topics, next, bytes, account);
         Some((page.with_ages(head.ages), head.partitions))
@@ -119,6 +121,7 @@ impl Page {
             topics.extend(page.topics);
             charges.extend(page.charges);
         }
+
         topics.retain(|it: &Topic| next.as_ref().is_none_or(|end| it.0 <= *end));
         topics.sort_by(|(one, _), (other, _)| one.cmp(other));
         // While a partition moves, two nodes can have it.
@@ -127,6 +130,7 @@ impl Page {
             next = Some(topics[limit - 1].0.clone());
             topics.truncate(limit);
         }
+
         Self {
             topics,
             next,
@@ -173,6 +177,7 @@ impl Page {
             lengths: self.topics.iter().map(lengths).collect(),
             ages: self.ages,
         };
+
         let mut encoder = Encoder::default();
         encoder.raw(format!("{}\n", json!(head)));
         for message in self.topics.into_iter().flat_map(|it| it.1) {

@@ -156,6 +156,7 @@ impl Outgoing {
             CloseReason::BadFrame | CloseReason::BadHandshake => CloseCode::Protocol,
             _ => CloseCode::Policy,
         };
+
         let mut reason = match code {
             CloseCode::Normal => String::new(),
             _ => format!("{}: {}", refusal.reason.name(), refusal.text),
@@ -163,6 +164,7 @@ impl Outgoing {
         while reason.len() > REASON_BYTES {
             reason.pop();
         }
+
         let data = [&u16::from(code).to_be_bytes(), reason.as_bytes()].concat();
         self.write_control(Control::Close, &data).await?;
         self.stream.flush().await

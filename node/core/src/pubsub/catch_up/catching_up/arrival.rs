@@ -81,6 +81,7 @@ fn take_page(
     let Some((client, prefix)) = context.catching_up.asked.get(&page.id).cloned() else {
         return Ok(());
     };
+
     let is_valid = snapshots::is_valid(context, client);
     let readings = context.catching_up.clients.get_mut(&client);
     let reading = readings.and_then(|all| all.get_mut(&prefix));
@@ -98,6 +99,7 @@ fn take_page(
         finish(context, client, &prefix, true);
         return Ok(());
     }
+
     let owners = &mut context.catching_up.owners;
     let foreign = page
         .partitions
@@ -105,6 +107,7 @@ fn take_page(
     if context.snapshots.is_watcher(client) {
         stale.unite(&foreign);
     }
+
     // Treat the page as outdated for a partition if it lacks a message that this node has received.
     // That message may have been skipped for the client, on the assumption that the page would
     // include it.
@@ -112,16 +115,19 @@ fn take_page(
     let left_out = page.partitions.and(&reading.left_out);
     let is_ahead = |it: &PartitionId| received.is_ahead_of(&heard, *it);
     stale.extend(left_out.iter().filter(is_ahead));
+
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
     let is_complete = reader.pending.is_empty();
     let is_repeated = reading.is_repeated;
     deliver_page(context, client, &prefix, page, &read, is_repeated)?;
+
     // If the page's sender does not own some of these partitions, schedule another read of them.
     // The sender may be a former owner that does not know of its successor's newer values.
     let moved = read.and(&foreign);
     snapshots::handle_page(context, client, moved.is_empty());
     context.refresh.doubt(moved.iter());
+
     let numbered = read.and(&page.numbers().map(|it| it.partition).collect());
     numbered.iter().for_each(|it| received.include(&heard, it));
     cover(context, client, page, &read);
@@ -164,6 +170,7 @@ fn deliver_page(
                 got.insert(topic.key());
             }
         }
+
         Ok(())
     })?;
     refresh::note_unread(context, client, prefix, read, &got);
@@ -233,6 +240,7 @@ fn deliver(
     let Some(state) = context.clients.get_mut(client) else {
         return;
     };
+
     let key = topic.key();
     let has = queued
         .get(&key)
@@ -247,6 +255,7 @@ fn deliver(
         true => last,
         false => first,
     };
+
     // Queue the values without sequence numbers, because messages in a page have none. They count
     // as received by a named client once it has received the next message that has a number.
     context.clients.set_record(None);
@@ -258,6 +267,7 @@ fn deliver(
         {
             continue;
         }
+
         let set = context.clients.matcher.find(subject);
         let (_, lane) = context.clients.matcher.wanted_by(set);
         let message = extract(topic.chunk, span.range());

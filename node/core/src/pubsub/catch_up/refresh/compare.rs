@@ -227,15 +227,18 @@ pub(crate) fn handle_page(
         partitions.insert(partition, topics.without_feeds(&mut context.orders));
         Ok(())
     })?;
+
     let requests = &mut context.refresh.requests;
     let is_answer = requests.get(&from).is_some_and(|it| it.id == page.id);
     let Some(request) = is_answer.then(|| requests.remove(&from)).flatten() else {
         return Ok(());
     };
+
     let read = page.partitions.and(&request.partitions);
     let unread = request.unsure.iter().filter(|it| !read.contains(*it));
     context.refresh.doubt(unread);
     context.clients.matcher.trim();
+
     let heard = Heard::of(page);
     let mut pass = Pass {
         is_calm: is_calm(context),
@@ -262,6 +265,7 @@ pub(crate) fn handle_page(
             received.include(&heard, partition);
         }
     }
+
     context.refresh.read_elsewhere.retain(|_, unknown| {
         unknown.subtract(&current);
         !unknown.is_empty()
@@ -269,6 +273,7 @@ pub(crate) fn handle_page(
     for client in pass.served {
         choose(context, client);
     }
+
     // Send the next requests at once only if this page covered a requested partition. If it covered
     // none, the same request would only return the same page.
     if !read.is_empty() {
@@ -325,6 +330,7 @@ impl Pass {
             let whole = |it: ClientId| is_current && waiting.binary_search(&it).is_ok();
             refill(context, &topic, &clients, whole);
         }
+
         for name in evicted {
             // If a subscriber has missed a value that the owner has since evicted, forget that this
             // node has seen the value. Should it be stored again, it then counts as new, and the
@@ -336,6 +342,7 @@ impl Pass {
                 is_current &= self.may_take_back(latest, name) && latest.remove(name).is_some();
             }
         }
+
         for id in waiting.into_iter().filter(|_| is_current) {
             if let Some(client) = context.clients.get_mut(id) {
                 let start = client.queue().start();
@@ -385,6 +392,7 @@ pub(super) fn pass_on(
     if ids.is_empty() {
         return Vec::new();
     }
+
     let latest = &mut context.refresh.latest;
     let key = topic.key();
     let value = topic.value();
@@ -398,6 +406,7 @@ pub(super) fn pass_on(
             ..topic.stamp
         },
     );
+
     let subject = topic.spans[topic.last()].topic(topic.chunk);
     let lacks = |id: &ClientId| {
         let elsewhere = context.refresh.read_elsewhere.get(id);
@@ -409,6 +418,7 @@ pub(super) fn pass_on(
         if has_value || !has_read {
             return false;
         }
+
         context.clients.get_mut(*id).is_some_and(|client| {
             let start = client.queue().start();
             let end = client.queue().end();
@@ -422,6 +432,7 @@ pub(super) fn pass_on(
             true
         })
     };
+
     let ids = ids.into_iter().map(ClientId);
     ids.filter(|id| reader != Some(*id)).filter(lacks).collect()
 }
@@ -438,12 +449,14 @@ fn refill(
     if clients.is_empty() {
         return;
     }
+
     let key = topic.key();
     let mut shared: BTreeMap<usize, Held> = BTreeMap::new();
     for id in clients.iter().copied() {
         let Some(client) = context.clients.get_mut(id) else {
             continue;
         };
+
         let start = client.queue().start();
         let missed = client.missed_mut();
         let first = match missed.take(key, start) {

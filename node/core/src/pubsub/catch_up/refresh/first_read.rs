@@ -62,6 +62,7 @@ pub(crate) fn note_unread(
         };
         topics = partitions.iter().flat_map(of).collect();
     }
+
     let unread = topics.into_iter().filter_map(|(partition, name)| {
         let key = (partition, Digest::of(name));
         let has_read = || {
@@ -71,6 +72,7 @@ pub(crate) fn note_unread(
         let is_meant = partitions.contains(key.0) && (name == start || name.starts_with(prefix));
         (is_meant && !got.contains(&key) && !has_read()).then_some(key)
     });
+
     // A watcher that got new messages during its snapshot may have any value of these topics. Note
     // its value as a dummy hash that matches no message, so that it is always sent the owner's
     // value or a deletion.

@@ -39,6 +39,7 @@ pub(super) fn values(
             evicted.push(name.to_vec());
             continue;
         }
+
         match context.orders.notifies_after(name) {
             Some(time) if stamp > Stamp::ZERO && stamp.as_time() + time <= clock => {
                 add(&mut expired)
@@ -52,6 +53,7 @@ pub(super) fn values(
             _ => add(&mut lost),
         }
     }
+
     // Give each deletion the stamp of the deleted value, so that any later message still wins.
     let [lost, expired] = [lost, expired].map(|it| topics(partition, it.0).stamped(it.1.iter()));
     ([lost, expired.into_notices()], evicted)

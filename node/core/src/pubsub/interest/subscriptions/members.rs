@@ -36,6 +36,7 @@ impl Subscriptions {
         let Some(state) = context.clients.get(client) else {
             return Ok(());
         };
+
         let is_first = !state.subscribed().prefixes().contains(name);
         if is_first {
             if context.clients.is_withdrawn() {
@@ -51,6 +52,7 @@ impl Subscriptions {
             self.hold(context, client, name);
             self.forget_expired(context, name);
         }
+
         if self.absent.set_credit(client, name, has_credit) || is_first {
             self.update_marks(context, name);
             self.note_promise(context, has_credit);
@@ -166,6 +168,7 @@ impl Subscriptions {
             }
             self.end_absence(context, &name);
         }
+
         let changes = self.expired.review(&context.nodes);
         for name in changes.missing {
             if self.gaps.mark(&name) {
@@ -173,6 +176,7 @@ impl Subscriptions {
             }
             context.outputs.push_back(Output::GroupExpired(name.into()));
         }
+
         for name in changes.over {
             self.forget_expired(context, &name);
         }

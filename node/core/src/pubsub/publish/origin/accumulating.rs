@@ -188,6 +188,7 @@ impl Origin {
         for run in &records.runs {
             self.in_flight.prefetch(run.stream);
         }
+
         for run in records.runs {
             owner.count_topics(limits, run.messages, chunk, run.range.clone());
             let new = New {
@@ -198,6 +199,7 @@ impl Origin {
                 taken_at: records.taken_at,
                 acked_on: None,
             };
+
             let assigned = self.in_flight.assign(context, new);
             if let Some(target) = assigned.to {
                 let record = Buffered {
@@ -210,6 +212,7 @@ impl Origin {
                 self.give(context, owner, receiver, target, record, assigned.stamp);
             }
         }
+
         self.end_buffer(context, owner, receiver, chunk);
     }
 }

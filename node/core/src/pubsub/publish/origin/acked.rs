@@ -57,6 +57,7 @@ impl Origin {
             rest,
             read_at,
         } = acked;
+
         let of_topic = context.partitions.of_topic(&topic);
         context.nodes.trim();
         context.clients.matcher.trim();
@@ -70,6 +71,7 @@ impl Origin {
                 return context.outputs.push_back(refusal);
             }
         };
+
         let is_held = self.newcomer.holds(context);
         let needs_receiver = !is_value && !is_stored && !client.is_internal();
         let Segment { bytes, .. } = match is_stored {
@@ -84,11 +86,13 @@ impl Origin {
                 self.check_receivers(context, &topic);
             }
         }
+
         let mut awaited = Awaited::new(client, id, groups.len() as u32, context.now);
         if is_stored {
             groups.push(Bytes::from_static(MESSAGES_OUTBOX));
             awaited.add_outbox();
         }
+
         if is_held {
             awaited.await_groups();
         }
@@ -97,12 +101,14 @@ impl Origin {
         // timeout and resend would break the order.
         awaited.is_patient = client.is_internal() && !is_value;
         self.in_flight.acked.charge(of_topic, bytes.len());
+
         let message = Encoded {
             topic: &topic,
             of_topic,
             bytes: &bytes,
             taken_at: if is_value { read_at } else { context.now },
         };
+
         let receipt = self.send_acked(context, owner, receiver, client, awaited, message);
         self.end_buffer(context, owner, receiver, &bytes);
         send_to_groups(context, groups, &bytes, Some(receipt));
@@ -181,6 +187,7 @@ impl Origin {
             bytes,
             taken_at,
         } = message;
+
         let stream = Self::stream_of(context, topic);
         let range = 0..bytes.len();
         if stream == StreamId::DIRECT {
@@ -189,6 +196,7 @@ impl Origin {
                 MessageSeq::FIRST + context.stats.taken_messages,
             );
             self.in_flight.acked.wait_for(receipt, awaited);
+
             let source = Source::Client {
                 client,
                 acked_on: Some(of_topic),
@@ -203,6 +211,7 @@ impl Origin {
             );
             return receipt;
         }
+
         self.flush_stream(context, owner, receiver, stream);
         owner.count_topics(context.limits.frames, 1, bytes, range);
         let new = New {
@@ -213,6 +222,7 @@ impl Origin {
             taken_at,
             acked_on: Some(of_topic),
         };
+
         let assigned = self.in_flight.assign(context, new);
         let receipt = (stream, assigned.header.last());
         self.in_flight.acked.wait_for(receipt, awaited);

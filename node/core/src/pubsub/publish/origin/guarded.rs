@@ -39,11 +39,13 @@ impl Origin {
         if !stream.is_values() {
             return false;
         }
+
         let (message, others) = chunk.split_at(first.end as usize);
         let rest = &message[first.topic_end as usize..];
         let marked = system::acked(run.guard.key(), first.topic(chunk), rest).bytes;
         let body = Bytes::from([&marked, others].concat());
         owner.count_topics(context.limits.frames, count, chunk, 0..chunk.len());
+
         let new = New {
             stream,
             client,
@@ -52,6 +54,7 @@ impl Origin {
             taken_at: context.now,
             acked_on: None,
         };
+
         let assigned = self.in_flight.assign(context, new);
         if let Some(target) = assigned.to {
             let record = Buffered::whole(context.me, assigned.header, &body);

@@ -102,6 +102,7 @@ impl Origin {
             let publishers = &mut context.publishers;
             publishers.discharge(message.client, message.cost(), &mut resumed);
         }
+
         context.wake(resumed);
     }
 

@@ -195,11 +195,13 @@ impl Origin {
             let Some(left) = room.checked_sub(queues.len() * message.cost()) else {
                 break;
             };
+
             room = left;
             if std::mem::take(&mut message.is_counted) {
                 self.unheard
                     .note_replayed(&message.topic, message.body.len());
             }
+
             message.queues.extend_from_slice(&queues);
             replay.bytes += size_of_val(&queues[..]);
             replayed.push((queues, message.body.clone()));

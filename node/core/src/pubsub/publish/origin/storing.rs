@@ -84,6 +84,7 @@ impl Storing {
             }
             return Ok(false);
         }
+
         self.overflowed += u64::from(self.is_full);
         match self.is_full && self.refuses {
             true => Err(PublishError::OutboxFull),

@@ -85,6 +85,7 @@ impl TopicCounts {
             }
             !matches
         });
+
         let (missed, rest): (Vec<_>, Vec<_>) = self
             .earlier
             .iter()

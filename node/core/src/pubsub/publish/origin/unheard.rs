@@ -90,12 +90,14 @@ impl Unheard {
                 self.unaware_peers
                     .extend(mesh.current().filter(|it| mesh.is_cut_off_from(*it)));
             }
+
             let prefixes = unheard
                 .into_iter()
                 .filter_map(|it| Some(Bytes::copy_from_slice(parts(it)?.1)));
             let prefixes = prefixes.collect();
             missed = self.acked.take(&prefixes, &prefixes);
             self.stored.take_if(|_| missed.messages > 0);
+
             // Keep groups in `known` even if they seem to have gone, and clear the set only if it
             // grows too large. A restarted node learns of the groups on its disk late, and must not
             // mistake them for new groups that have missed messages.
@@ -104,6 +106,7 @@ impl Unheard {
             }
             self.known.extend(groups);
         }
+
         if !is_cut_off && has_met_all {
             let has_ended = |it: &Instance| !mesh.is_live(*it) && !mesh.is_cut_off_from(*it);
             let is_unknown = self.had_hidden_group || self.unaware_peers.iter().any(has_ended);
@@ -115,6 +118,7 @@ impl Unheard {
                 ..Self::default()
             };
         }
+
         missed
     }
 

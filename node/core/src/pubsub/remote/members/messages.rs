@@ -44,6 +44,7 @@ impl Members {
             let message = Message::Interest { version, changes };
             return Some((message, OnAck::Interest(version)));
         }
+
         let acked = peer.traffic.answers.acked();
         let message = if let Some((version, digest)) = due.take_answer() {
             Message::Answer {
@@ -141,6 +142,7 @@ impl Members {
             }
             _ => return Err(BadMessage::Direction),
         }
+
         Ok(())
     }
 
@@ -165,10 +167,12 @@ impl Members {
             if has_left || is_known || Member::decode(&member.record).is_ok_and(is_refused) {
                 continue;
             }
+
             let slot = self.meet(sessions, context, in_flight, instance);
             let peer = sessions.get_mut(slot);
             let record = Bytes::from(member.record);
             peer.handle_record(record.clone());
+
             let silent = Time::from_millis(member.silent_ms.into());
             peer.note_progress(now.before(silent).unwrap_or_default());
             context.outputs.push_back(Output::Learned(record));
@@ -195,6 +199,7 @@ impl Members {
             peer.handle_record(record.clone());
             context.outputs.push_back(Output::Learned(record));
         }
+
         let traffic = &mut context.peers.get_mut(slot).traffic;
         let known = traffic.interest.prefixes();
         if prefixes.iter().any(|it| !known.contains(&it[..])) {

@@ -68,6 +68,7 @@ impl Client {
         let Some(progress) = &mut self.progress else {
             return false;
         };
+
         let late = progress.handle_acked(number, now);
         if !progress.is_active() {
             // Schedule the partitions in `late` to be sent to the client again. Their values
@@ -112,6 +113,7 @@ impl Client {
         let Some(progress) = &mut self.progress else {
             return unread;
         };
+
         for prefix in self.subscribed.prefixes() {
             if progress.has_read(prefix) && !progress.has_read_here(prefix) {
                 progress.forget_read(prefix);
@@ -123,6 +125,7 @@ impl Client {
                 unread.push(prefix.clone());
             }
         }
+
         unread
     }
 
@@ -134,12 +137,14 @@ impl Client {
         let Some(progress) = &mut self.progress else {
             return freed;
         };
+
         // Remove nothing from the queue of a client that watches last values, while this node
         // checks whether it still has the tenure. The queue may contain parts of a snapshot of
         // these values, which would wrongly count as delivered by another node.
         if progress.has_tenure() && !progress.is_active() && self.subscribed.wants_snapshots() {
             return freed;
         }
+
         let mut note_delivered = |popped: Popped| {
             self.read_at = now;
             let (messages, bytes) = popped.what.size();
@@ -153,6 +158,7 @@ impl Client {
         {
             note_delivered(popped);
         }
+
         if self.queue.lanes().iter().any(Lane::is_blocking) {
             let overtaking = progress.take_overtaking(now);
             let popped = self.queue.extract(&overtaking);

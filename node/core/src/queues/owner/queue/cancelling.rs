@@ -59,6 +59,7 @@ impl OwnedQueue {
         let mut candidates = [id].into_iter().chain(twins);
         let found = candidates.find_map(|it| Some((it, copy.store.get(it)?)));
         drop(candidates);
+
         let (verdict, removed) = match (found, elsewhere) {
             (Some((found, task)), _) => (self.judge(found, task, context.now)?, Some(found)),
             (None, _) if copy.finished.contains(id) => (remembered(copy, id), None),
@@ -72,6 +73,7 @@ impl OwnedQueue {
             self.remember(context, id, Verdict::Later);
             self.copy.remove_for_good(context, vec![removed]);
         }
+
         Ok(Cancellation {
             task: id,
             verdict,
@@ -118,6 +120,7 @@ impl OwnedQueue {
             }
             return None;
         }
+
         // If the replica was replaced since the cancellation, answer `Removed`, which does not
         // promise that the task never ran. The former replica may have missed the cancellation,
         // taken over the queue, and delivered the task.

@@ -98,6 +98,7 @@ impl Chores {
         if !self.are_due(context, copy.name()) {
             return;
         }
+
         self.mark_some(context, copy.states());
         self.finish_some(context, copy);
         if self.is_indexing {
@@ -106,6 +107,7 @@ impl Chores {
             context.steps.spend(count);
             self.is_indexing = count == most;
         }
+
         if self.may_reorder(context, copy.name()) {
             self.reorder_some(context, copy);
         }

@@ -174,16 +174,19 @@ impl Commits {
         let Some(tasks) = self.receive(context, from, copy.name(), after, tasks) else {
             return false;
         };
+
         // Mark tasks as redelivered if their sender was cut off: another owner may have them, too.
         let is_in_doubt = context.mesh.is_apart_from(from);
         let is_group = holds_published_messages(copy.name());
         let mut keys = HashSet::with_capacity_and_hasher(acked.len(), RandomState::default());
         let mut piece = Piece::of_message_ids(Vec::with_capacity(acked.len()));
         piece.tasks.reserve(tasks.len());
+
         let origin = from.0;
         let first = self.unacked.len();
         let is_stray = !context.owns(copy.name());
         copy.ids().messages.expire(context.now);
+
         for NewEntry { previous, task } in tasks {
             let copy = copy.content();
             let number = task.number;
@@ -197,6 +200,7 @@ impl Commits {
             if copy.store.contains(id) || copy.finished.contains(id) {
                 continue;
             }
+
             let mut is_again = task.again || is_in_doubt;
             // Read an idempotency key from the body only for published messages. The body of a
             // pushed task may contain similar bytes by chance.
@@ -209,10 +213,12 @@ impl Commits {
                 is_again |= copy.deduplication.is_recent(key);
                 piece.message_ids.push(MessageId::new(key, id));
             }
+
             let delay = acked.map(|it| it.held_ms());
             let delay = delay.filter(|ms| *ms > 0);
             piece.notes.extend(delay.map(|ms| (id, Note::Delay(ms))));
             piece.ages.extend(age.map(|ms| (id, ms)));
+
             let task = Carried {
                 id,
                 attempt: Attempts::NONE.flagged_if(is_again),
@@ -221,6 +227,7 @@ impl Commits {
             };
             piece.tasks.push(Entry { previous, task });
         }
+
         // If a push repeats a task that the queue has, send that task ahead of any backfill. The
         // ack promises two copies, and a new replica may still lack the task.
         copy.send_early(
@@ -231,6 +238,7 @@ impl Commits {
         if !piece.tasks.is_empty() {
             copy.change(context, Change::Merge(piece));
         }
+
         let seq = copy.feeds().last_change();
         let new = self.unacked.range_mut(first..);
         new.for_each(|it| it.change = seq);
@@ -274,6 +282,7 @@ impl Commits {
         invariant("no task is acked without a required replica", || {
             !context.mesh.needs_replica() || copy.feeds().replica().is_some()
         });
+
         let has_moved = !self.unacked.is_empty() && !context.owns(copy.name());
         let store = copy.states();
         let origins = &mut self.origins;
@@ -299,6 +308,7 @@ impl Commits {
         while unacked.front().is_some_and(|it| try_commit(it, false)) {
             unacked.pop_front();
         }
+
         // Commit the tasks of draining nodes even if the queue is full, because these nodes cannot
         // wait. They overtake the tasks of other nodes, which go on waiting for room.
         for (node, origin) in origins.iter().filter(|(_, it)| it.committed < it.last) {
@@ -311,6 +321,7 @@ impl Commits {
                 !is_open
             });
         }
+
         unacked.shrink();
         for (node, number) in numbers {
             let origin = origins.entry(node).or_default();
@@ -369,6 +380,7 @@ impl Commits {
             }
             return None;
         }
+
         origin.is_asked = false;
         let first = tasks.first();
         if first.is_some_and(|it| it.task.number <= origin.committed) {
@@ -376,6 +388,7 @@ impl Commits {
             // have missed that ack.
             context.ack_committed(from, queue.clone(), origin.committed);
         }
+
         tasks.retain(|it| it.task.number > origin.received);
         origin.received = tasks.last().map_or(origin.received, |it| it.task.number);
         Some(tasks)

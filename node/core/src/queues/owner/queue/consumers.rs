@@ -167,6 +167,7 @@ impl Consumers {
                 // credit, because it may yet arrive in a hand-off from the former owner.
                 continue;
             };
+
             let is_reported = copy.store().notes().of(id).progress.is_some();
             let since = match task.state() {
                 State::Given(Some(by), since) if by == worker_id => since,
@@ -182,6 +183,7 @@ impl Consumers {
                 // failure at the registering worker would then end the other worker's attempt.
                 _ => continue,
             };
+
             let by = (credit > 0 || is_owner).then_some(worker_id);
             copy.states().set(id, State::Given(by, since));
         }

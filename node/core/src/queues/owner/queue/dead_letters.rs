@@ -46,6 +46,7 @@ pub(super) fn displaced(
         capacity.bytes,
         open.bytes,
     );
+
     let mut bytes = bytes.min(open.bytes - before.bytes);
     let for_bytes = store.dead_tasks().take_while(|(_, task)| {
         let left = bytes.saturating_sub(task.cost());

@@ -41,6 +41,7 @@ pub(super) fn give(
     let is_arriving = context.incoming.precedes(copy.name());
     let mut count = 0;
     sticky.end_turn();
+
     while dropped < MAX_DROPPED
         && count < most
         && let Some((id, worker_id)) = next(copy.states(), workers, sticky, outage, attempts)
@@ -53,6 +54,7 @@ pub(super) fn give(
             dropped += 1;
             continue;
         }
+
         // Give the delivery a sequence number that this node has never used. The worker's node
         // reports the last number that it has received. With a reused number, an old report would
         // suggest that this delivery has already arrived.
@@ -64,6 +66,7 @@ pub(super) fn give(
         workers.give(&worker_id, id, number, load);
         copy.states()
             .set(id, State::Given(Some(worker_id), context.awake_time()));
+
         if let Some(task) = copy.store().get(id) {
             counts.given += 1;
             counts.again += u64::from(task.attempt.is_any());
@@ -76,6 +79,7 @@ pub(super) fn give(
             given.entry(worker_id).or_default().push(task);
         }
     }
+
     for notes in reserved.chunks(BATCH_IDS) {
         copy.change(context, Change::Merge(Piece::of_notes(notes.to_vec())));
     }
@@ -137,6 +141,7 @@ fn next(
         return sticky.next((store, store.topics()?), workers, attempts);
     }
     let store = &*store;
+
     // After several tasks have failed in a row, deliver a new task before any retries. Its outcome
     // shows whether the workers are broken or only the failed tasks are bad.
     if outage.is_suspected()
@@ -145,6 +150,7 @@ fn next(
     {
         return Some((id, worker_id));
     }
+
     let mut is_draining = false;
     for (id, task) in store.next_ready(MAX_EXAMINED) {
         let load = Load {
@@ -156,6 +162,7 @@ fn next(
         } else if load.is_suspect && is_draining {
             continue;
         }
+
         let retry = Retry::new(store, task, workers, attempts);
         match retry.choose(workers, load) {
             Some(worker_id) => return Some((id, worker_id)),
@@ -167,6 +174,7 @@ fn next(
             None => return None,
         }
     }
+
     further_retry(store, workers, attempts)
 }
 

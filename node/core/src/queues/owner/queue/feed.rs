@@ -104,6 +104,7 @@ impl Feeds {
         if has_ids || change == Change::Reset {
             self.last_inherited = seq;
         }
+
         if let Some(feed) = &mut self.current {
             let change = feed.omit_held(change);
             let message = Message::Replicate {

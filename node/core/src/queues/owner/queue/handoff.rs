@@ -121,6 +121,7 @@ impl Handoff {
             }
             self.phase = Phase::Acked(to);
         }
+
         let has_ids =
             matches!(self.phase, Phase::Acked(it) if it == to) && self.merges == copy.merges();
         if self.transfer_to(to).is_none() && !(has_ids && self.is_complete(copy)) {
@@ -135,6 +136,7 @@ impl Handoff {
                 self.merges = copy.merges();
             }
         }
+
         if let Phase::Moving(transfer) = &mut self.phase {
             if transfer.is_unread() {
                 self.merges = copy.merges();

@@ -35,12 +35,14 @@ impl Sweep {
         let Some(max) = limit(context, copy) else {
             return;
         };
+
         let now = context.now;
         let is_old = |it: &(TaskId, &Task)| is_waiting(it.1.state()) && it.1.age(now) >= max;
         let front = copy.store().fresh().take_while(is_old).take(BATCH_IDS);
         let front = Vec::from_iter(front.map(|it| it.0));
         self.is_behind = front.len() == BATCH_IDS;
         drop_tasks(context, copy, front);
+
         if now >= self.due_at {
             let part = Vec::from_iter(copy.store().after(self.after).take(SWEPT_TASKS));
             self.after = part

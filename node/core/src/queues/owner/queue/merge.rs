@@ -34,6 +34,7 @@ pub(super) fn merge_piece(
         merge_finished(context, copy, chores, std::mem::take(&mut piece.finished));
         keys.extend(copy.content().deduplication.shared());
     }
+
     let mut arrived = Vec::new();
     let mut known = Vec::new();
     let retries = retries_of(&piece);
@@ -46,6 +47,7 @@ pub(super) fn merge_piece(
             piece.finished.extend(rest_of(copy.content(), &entry));
             continue;
         }
+
         let mut task = entry.task.clone();
         if copy.store().contains(id) {
             known.push(id);
@@ -57,8 +59,10 @@ pub(super) fn merge_piece(
         } else {
             piece.tasks.push(entry);
         }
+
         arrived.push(task);
     }
+
     let reasons = piece.notes.iter().filter(|(id, note)| {
         matches!(note, Note::Reason(_))
             && copy.store().state(*id).is_some_and(|it| it != State::Dead)
@@ -155,6 +159,7 @@ fn follow_retries(
         theirs.attempt = Attempts::NONE;
         theirs.standing = Standing::Ready;
     }
+
     let is_revived = retries > own && copy.store().state(id) == Some(State::Dead);
     if retries > own {
         let attempt = Attempts::NONE;
@@ -162,6 +167,7 @@ fn follow_retries(
         copy.change(context, Change::Attempt { id, attempt, dead });
         copy.note(context, id, Note::Retries(retries));
     }
+
     if is_revived {
         copy.states().set(id, State::Uncommitted);
     }
@@ -339,6 +345,7 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
         if all.len() < 2 {
             continue;
         }
+
         let here = all
             .iter()
             .filter_map(|id| Some((*id, content.store.get(*id)?)));
@@ -356,6 +363,7 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
             }
         }
     }
+
     copy.finish(context, done);
     // Before the duplicates are removed, send the replica the task that stays for each idempotency
     // key. An incomplete replica could otherwise be left with no task for that key.

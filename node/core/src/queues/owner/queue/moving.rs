@@ -62,6 +62,7 @@ impl OwnedQueue {
         if !piece.ids().all(is_known) {
             self.handoff.set_served(false);
         }
+
         let copy = &mut self.copy;
         let workers = self.consumers.pool();
         merge_piece(
@@ -72,6 +73,7 @@ impl OwnedQueue {
             &mut self.chores,
             (piece, source),
         );
+
         // Restart the timer after which a group without subscribers drops its messages. The group
         // has just moved here, so its subscribers may not have registered with this owner yet.
         self.activity.attend(context.awake_time());

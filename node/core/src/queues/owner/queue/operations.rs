@@ -59,6 +59,7 @@ impl OwnedQueue {
             Operation::Retry(_) => self.revive(context, &ids),
             _ => self.remove(context, ids),
         }
+
         match operation {
             Operation::Pause(wall) if exists => self.switch(context, true, wall),
             Operation::Resume(wall) if exists => self.switch(context, false, wall),
@@ -67,6 +68,7 @@ impl OwnedQueue {
             }
             _ => {}
         }
+
         let (is_complete, change) = match operation {
             // A former owner answers for the tasks that it has not sent. Later changes do not
             // count, because each piece of a move is one, and a slow link would never catch up.
@@ -232,6 +234,7 @@ pub(in crate::queues::owner) fn running(
             body: task.body.clone(),
         })
     };
+
     let mut tasks = Vec::from_iter(store.in_flight().filter_map(describe));
     tasks.sort_unstable_by_key(|it| (Reverse(it.age), it.id));
     tasks.truncate(max);

@@ -151,6 +151,7 @@ impl Outage {
             (self.streak.in_a_row, self.streak.began_at) = Default::default();
             return;
         }
+
         self.streak = Streak::default();
         self.end(store, workers, now);
         if let Some(episode) = &mut self.episode {
@@ -191,6 +192,7 @@ impl Outage {
         let worker = by.and_then(|it| workers.get(&it));
         let is_spared = is_last && worker.is_some_and(|it| it.record.is_broken());
         self.failed_at = context.now;
+
         let (first, has_others) = self.failed.get_or_insert((id, false));
         *has_others |= *first != id;
         if !self.is_active && !context.rule(copy.name()).max_outage().is_zero() {
@@ -198,6 +200,7 @@ impl Outage {
                 .add(copy, id, is_last && !is_spared, context.now);
             self.detect(context, copy, workers, is_last);
         }
+
         match self.is_active {
             true => (
                 failures_of(copy, id).max(min_failures(copy, id, self.is_doubted())),
@@ -220,6 +223,7 @@ impl Outage {
         invariant("an active outage has an episode and no streak", || {
             !self.is_active || self.episode.is_some() && self.streak.tasks.is_empty()
         });
+
         let rule = context.rule(copy.name());
         let now = context.now;
         if copy.content().finished.is_paused() {
@@ -228,6 +232,7 @@ impl Outage {
             self.failed_at = now;
             self.episode.iter_mut().for_each(|it| it.began_at = now);
         }
+
         let is_over = match self.since() {
             Some(since) if now >= since + rule.max_outage() => {
                 return self.end(copy.states(), workers, now);
@@ -270,6 +275,7 @@ impl Outage {
         if streak.in_a_row.len() < MIN_TASKS || !is_urgent && is_early() {
             return;
         }
+
         let is_recent = |it: &Episode| {
             it.recovered_at
                 .is_none_or(|at| now < at + OUTAGE_RELAPSE_WITHIN)
@@ -281,11 +287,13 @@ impl Outage {
             relapses: last.map_or(0, |it| it.relapses.saturating_add(1)),
             recovered_at: None,
         });
+
         let limit = context.rule(copy.name()).max_outage();
         if now >= began_at + limit {
             self.streak = Streak::default();
             return;
         }
+
         if last.is_none() && !self.is_postponing() {
             context
                 .outputs
@@ -314,6 +322,7 @@ impl Streak {
         if is_new && known.is_none() && self.deliveries.len() < MIN_TASKS {
             self.deliveries.extend(delivery(copy.store(), id));
         }
+
         if known.is_some() || self.tasks.len() < MAX_TASKS {
             self.tasks.insert(
                 id,

@@ -169,17 +169,20 @@ impl Redelivery {
             tasks.retain(|id| !copy.store().state(*id).is_some_and(is_own));
             return consumers.take_from(&worker_id, &tasks);
         }
+
         let is_unseen = failure.why == FailureKind::Unseen;
         let is_given_back = failure.why.is_reported();
         let worker = consumers.pool().get(&worker_id).filter(|_| is_given_back);
         let marks = Vec::from_iter(tasks.iter().map(|id| worker.and_then(|it| it.mark(*id))));
         consumers.take_from(&worker_id, &tasks);
+
         if is_unseen && report.from == worker_id.0 {
             // Stop deliveries to the worker: its node could not pass these tasks on, and would
             // return further tasks, too. Do not do so for a report that a former owner has
             // forwarded, because the worker may have registered again since.
             consumers.suspend(&worker_id);
         }
+
         for (id, mark) in tasks.into_iter().zip(marks) {
             let state = copy.store().state(id);
             // Remember the failure if a newer state of the task may yet arrive from another copy,
@@ -194,6 +197,7 @@ impl Redelivery {
                 });
                 known.mark = mark.max(known.mark);
             }
+
             // Mark a task from a former owner as redelivered even if this worker never saw it,
             // because other workers may have.
             let is_inherited = matches!(state, Some(State::Given(None, _)));
@@ -255,6 +259,7 @@ impl Redelivery {
             // memory.
             self.failed_early = HashMap::default();
         }
+
         self.outage.check(context, copy, consumers.pool_mut());
         for (task, by) in time_limit::exceeded(context, copy) {
             time_limit::expire(context, copy, task, by);
@@ -264,6 +269,7 @@ impl Redelivery {
             let workers = consumers.pool_mut();
             self.redeliver(context, copy, workers, (task.id, Some(by)), &failure);
         }
+
         // Time tasks out only while this node owns the queue. During a hand-off, workers report to
         // the next owner, so this node cannot tell which tasks are overdue.
         if copy.store().given() > 0 && context.owns(copy.name()) {
@@ -283,6 +289,7 @@ impl Redelivery {
         let Some(time) = now.before(context.rule(copy.name()).time) else {
             return;
         };
+
         // Cache each worker's oldest task, so that it is searched only once. The cache stays valid
         // in this loop, because a task that times out remains in its worker's list of tasks.
         let mut first = HashMap::new();
@@ -300,6 +307,7 @@ impl Redelivery {
                 copy.states().set(id, State::Given(by, now));
                 continue;
             }
+
             // Count the timeout as a failed attempt only for the worker's oldest task, because its
             // other tasks may not have started. Do not count it if a network cut may be keeping the
             // worker's reports from this node.
@@ -312,6 +320,7 @@ impl Redelivery {
                 }
                 None => !context.mesh.may_hide_clients(),
             };
+
             let why = match is_stuck {
                 true => FailureKind::Stuck,
                 false => FailureKind::Unlucky,
@@ -321,6 +330,7 @@ impl Redelivery {
             }
             self.time_out(context, copy, consumers.pool_mut(), (id, by), why);
         }
+
         consumers.recall(context, copy.name(), slow);
     }
 
@@ -378,6 +388,7 @@ impl Redelivery {
         let Some(task) = copy.store().get(id) else {
             return;
         };
+
         let state = task.state();
         let attempt = task.attempt;
         let is_reported = why.is_reported();
@@ -387,10 +398,12 @@ impl Redelivery {
             State::Delayed(_) if why == Rejected && attempt.is_any() => {}
             _ => return,
         }
+
         let reserved = reservation(copy.store(), id, why, context.awake_time());
         if let Some(reserved) = reserved.filter(|_| !is_reported) {
             return copy.states().set(id, reserved);
         }
+
         let is_failure = why.is_counted() && why != Rejected;
         let is_excused = is_failure && from.is_some_and(|it| workers.note_failure(&it, now));
         let (failed, dead) = match why {
@@ -403,6 +416,7 @@ impl Redelivery {
             }
             _ => (attempt.failures(), false),
         };
+
         let attempt = match failed > attempt.failures() {
             true => attempt.with_failures(failed),
             false => Attempts::new(failed).flagged(),
@@ -471,6 +485,7 @@ impl Redelivery {
         if failure.why.is_counted() && !is_postponed {
             self.failing.note_failure(copy.store(), id, now);
         }
+
         let short = whole.slice(..text::boundary(whole, RETRY_REASON_BYTES));
         match copy.store().state(id) {
             Some(State::Dead) => {

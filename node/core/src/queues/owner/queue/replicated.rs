@@ -135,6 +135,7 @@ impl ReplicatedCopy {
             Source::Paced => self.send_early(context, known.iter().copied(), Change::Backlog),
             Source::Own => self.feeds.extend(&self.copy.store),
         }
+
         if let Some(journal) = &mut context.journal {
             journal.reserve_positions(&self.name);
         }
@@ -145,6 +146,7 @@ impl ReplicatedCopy {
         let Change::Merge(mut piece) = change else {
             unreachable!("it was just built");
         };
+
         let added = self.store().amount().less(before);
         context.incoming.note_added(&self.name, added);
         if source == Source::Own {
@@ -159,6 +161,7 @@ impl ReplicatedCopy {
             }
             piece = Piece::of_notes(piece.notes.0);
         }
+
         // Send the piece to the replica even if it is empty, because the replica's ack shows that
         // the replica still exists.
         self.feeds.send(context, &self.name, Change::Backlog(piece));
@@ -177,6 +180,7 @@ impl ReplicatedCopy {
         let Some(backfill) = self.feeds.backfill_mut().filter(|it| it.reader.is_some()) else {
             return;
         };
+
         let copy = &self.copy;
         let twins = |id| {
             copy.keys_of([id].into_iter())
@@ -190,6 +194,7 @@ impl ReplicatedCopy {
             items: tasks.len(),
             bytes,
         });
+
         for tasks in batches(tasks, |it| it.1.body.len()) {
             let mut piece = Piece::default();
             for (id, task) in tasks {
@@ -314,6 +319,7 @@ impl ReplicatedCopy {
         let Some(to) = context.replica_of(&self.name) else {
             return self.release_former(context, releases);
         };
+
         let name = &self.name;
         let copy = &self.copy;
         let feeds = &mut self.feeds;
@@ -323,6 +329,7 @@ impl ReplicatedCopy {
         if copy.is_empty() {
             return feeds.complete(context, name);
         }
+
         feeds.fill_from(Reader::new());
         feeds
             .backfill_mut()

@@ -57,6 +57,7 @@ impl<'a> Retry<'a> {
                 break;
             }
         }
+
         retry
     }
 

@@ -50,6 +50,7 @@ impl OwnedQueue {
         if self.copy.name().starts_with(GROUP) {
             stats.of_groups += self.store().ready() + self.store().given();
         }
+
         // During a hand-off, leave out the tasks that the next owner has acked. That node counts
         // them in its own statistics, so they would appear twice.
         let acked = self.handoff.acked();

@@ -150,6 +150,7 @@ impl OwnedQueue {
             let waited = next.waited(context.now);
             Some((failed_for.min(waited), id, task))
         });
+
         let (age, id, task) = waits.max_by_key(|it| it.0)?;
         Some(BlockedTopic {
             id,

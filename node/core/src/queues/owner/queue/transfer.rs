@@ -178,12 +178,14 @@ impl Transfer {
         if !read.is_last && !self.is_announced {
             self.send_announcement(context, copy, had_sent_due);
         }
+
         // Mark the sent tasks as redelivered in this node's copy. The next owner may deliver them
         // from now on, so a delivery from here after an aborted hand-off could be a duplicate.
         read.piece.ids().for_each(|id| copy.states().mark(id));
         self.has_sent_task |= !read.piece.tasks.is_empty();
         self.repeats = self.repeats.saturating_sub(1);
         self.held.omit(&mut read.piece);
+
         let permit = context
             .windows
             .take(Route::Owner(self.to), read.weight, now);
@@ -198,6 +200,7 @@ impl Transfer {
         );
         self.is_sent = read.is_last;
         self.progress_at = now;
+
         let message = Message::Handoff {
             queue: copy.name().clone(),
             seq,
@@ -268,6 +271,7 @@ impl Transfer {
         self.progress_at = self
             .progress_at
             .max(context.windows.acked_at(Route::Owner(to)));
+
         // Restart the resend timer while a resend would gain nothing: all pieces are acked, pieces
         // still wait for the link, or no ack can reach this node.
         if self.unacked.is_empty()
@@ -276,6 +280,7 @@ impl Transfer {
         {
             self.progress_at = now;
         }
+
         let is_waiting = self.unacked.values().next().is_some_and(|it| {
             now >= it.permit.sent_at().max(self.asked_at) + HANDOFF_ASK_FINISHED_EVERY
         });
@@ -284,11 +289,13 @@ impl Transfer {
         if lacks_room {
             self.send_announcement(context, copy, self.pieces.has_read_due());
         }
+
         if (is_waiting || lacks_room) && context.mesh.knows_disks() && copy.store().len() > 0 {
             self.asked_at = now;
             let queue = copy.name().clone();
             context.send(to, Message::AskFinished { queue });
         }
+
         if now >= self.progress_at + self.patience {
             self.patience = MAX_HANDOFF_REPEAT_AFTER.min(2 * self.patience);
             self.rewind(context);
@@ -319,6 +326,7 @@ impl Transfer {
         let tasks = Vec::from_iter(tasks);
         let before = copy.store().amount();
         context.steps.spend(tasks.len());
+
         if self.must_park {
             context.park(
                 copy.name(),
@@ -326,6 +334,7 @@ impl Transfer {
                 &tasks,
             );
         }
+
         if !tasks.is_empty() {
             copy.change(context, Change::HandedOff(tasks));
         }

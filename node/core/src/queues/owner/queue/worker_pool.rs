@@ -332,11 +332,13 @@ impl WorkerPool {
         let Some(worker) = self.workers.get_mut(by) else {
             return;
         };
+
         let has_recovered = worker.record.is_failing();
         worker.record.note_done();
         if has_recovered {
             return;
         }
+
         for task in tasks.iter().filter_map(|id| store.get(*id)) {
             let tried = task.tried.as_ref();
             if let Some(tried) = tried.filter(|_| !task.tried_by().contains(by)) {

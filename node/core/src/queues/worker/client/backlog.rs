@@ -110,6 +110,7 @@ impl Backlog {
         if silent.unwritten().next().is_none() {
             self.encode(silent, 1);
         }
+
         let mut recalled = silent.recall(queue).then(Vec::new)?;
         self.waiting.retain(|Waiting { task, is_plain, .. }| {
             let goes = *is_plain && tasks.get(&task.id).is_some_and(|it| it.queue == *queue);

@@ -98,6 +98,7 @@ impl Isolation {
             let suspect = tasks.get(id);
             !suspect.is_some_and(|it| is_running(it, *wait))
         });
+
         let (next, _) = self.held.front()?;
         let held_at = tasks.get(&next.id).map_or(now, |it| it.given_at);
         let is_alone = next.standing == Standing::Alone;
@@ -109,6 +110,7 @@ impl Isolation {
         if now < held_at + wait && (has_suspect || others.any(|it| is_running(it.1, wait))) {
             return None;
         }
+
         self.suspect = own.map(|wait| (next.id, wait)).or(self.suspect);
         if let Some(in_flight) = tasks.get_mut(&next.id) {
             in_flight.is_held = false;

@@ -74,6 +74,7 @@ impl Progress {
         let Some(since) = self.since.take() else {
             return queues;
         };
+
         for (id, task) in tasks.iter_mut().filter(|it| it.1.number >= since) {
             let (reported, waiting) = queues.entry(task.queue.clone()).or_default();
             match task
@@ -85,6 +86,7 @@ impl Progress {
             }
             task.at = now;
         }
+
         queues
     }
 }
