@@ -322,8 +322,14 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
 }
 
 fn summary(all: &Restored, again: bool) -> String {
-    let line = |what: &str, it: Outcomes| {
-        let counts = [it.added, it.present, it.finished, it.refused].map(thousands);
+    let line = |what: &str, outcomes: Outcomes| {
+        let counts = [
+            outcomes.added,
+            outcomes.present,
+            outcomes.finished,
+            outcomes.refused,
+        ]
+        .map(thousands);
         let [added, present, finished, refused] = counts;
         format!("{what}: {added} added, {present} present, {finished} finished, {refused} refused")
     };

@@ -86,16 +86,16 @@ pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
     }
 
     let jobs = (args.command.as_ref()).map_or(Jobs::Printed, |_| Jobs::Commands);
-    let worker = worker::connect(&args.target, jobs, args.timeout, async |it| {
-        it.worker(&args.queue, args.concurrency()).await
+    let worker = worker::connect(&args.target, jobs, args.timeout, async |client| {
+        client.worker(&args.queue, args.concurrency()).await
     })?;
     stderr::print(&format!("waiting for tasks of {}", printable(&args.queue)));
 
     match &args.command {
         Some(command) => worker::run(worker, |it| command::run(args, command, it)),
         // A pipe that nobody reads must not keep its task.
-        None => worker::run(worker.without_progress_reports(), |it| {
-            print_tasks(args, it)
+        None => worker::run(worker.without_progress_reports(), |worker| {
+            print_tasks(args, worker)
         }),
     }
 }

@@ -60,10 +60,11 @@ pub(crate) fn run(args: &ReloadArgs) -> Result<Outcome> {
 fn choose(args: &ReloadArgs) -> Result<LocalNode> {
     let wanted = args.node.as_ref().map(local_address).transpose()?;
     let mut nodes = LocalNode::all();
-    nodes.retain(|it| {
-        let has_ip = |ip| it.address.ip() == ip || it.address.ip().is_unspecified();
-        let is_at = |wanted: SocketAddr| it.address.port() == wanted.port() && has_ip(wanted.ip());
-        args.pid.is_none_or(|pid| it.pid == pid) && wanted.is_none_or(is_at)
+    nodes.retain(|other| {
+        let has_ip = |ip| other.address.ip() == ip || other.address.ip().is_unspecified();
+        let is_at =
+            |wanted: SocketAddr| other.address.port() == wanted.port() && has_ip(wanted.ip());
+        args.pid.is_none_or(|pid| other.pid == pid) && wanted.is_none_or(is_at)
     });
     if nodes.len() > 1 {
         let list = Vec::from_iter(

@@ -66,8 +66,8 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
         true => (Jobs::Printed, ECHO_CREDIT),
         false => (Jobs::Commands, args.concurrency.unwrap_or(1)),
     };
-    let server = worker::connect(&args.target, jobs, None, async |it| {
-        it.server(&args.service, credit).await
+    let server = worker::connect(&args.target, jobs, None, async |client| {
+        client.server(&args.service, credit).await
     })?;
     stderr::print(&format!("serving {}", printable(&args.service)));
     if let Err(error) = serve(args, &server, credit) {

@@ -55,8 +55,8 @@ impl Named for ServiceRule {
             "max-deadline" => given
                 .duration(DEADLINES)
                 .map(|it| self.max_deadline = Some(it)),
-            "in-flight" => given.number(IN_FLIGHT).map(|it| {
-                self.in_flight = it as u32;
+            "in-flight" => given.number(IN_FLIGHT).map(|count| {
+                self.in_flight = count as u32;
                 self.sets_in_flight = true;
             }),
             "idempotent" => given.boolean().map(|it| self.idempotent = it),

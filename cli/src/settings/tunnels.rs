@@ -80,11 +80,11 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<Endpoint
 }
 
 pub(super) fn show(tunnels: &[Endpoint]) -> Shown {
-    let table = |it: &Endpoint| {
+    let table = |endpoint: &Endpoint| {
         let values = [
-            ("name", it.tunnel.clone()),
-            (it.role.name(), Some(it.address.to_string())),
-            ("mode", it.mode.map(|mode| format!("{mode:03o}"))),
+            ("name", endpoint.tunnel.clone()),
+            (endpoint.role.name(), Some(endpoint.address.to_string())),
+            ("mode", endpoint.mode.map(|mode| format!("{mode:03o}"))),
         ];
         let values = values.into_iter();
         values

@@ -75,8 +75,8 @@ impl Named for WorkQueueRule {
         let jobs = &mut self.jobs;
         Some(match key {
             "time" => given.duration(TIMES).map(|it| self.time = it),
-            "attempts" => given.number(ATTEMPTS).map(|it| {
-                self.attempts = it as u8;
+            "attempts" => given.number(ATTEMPTS).map(|attempts| {
+                self.attempts = attempts as u8;
                 jobs.has_attempts = true;
             }),
             "tasks" => given.number(TASKS).map(|it| self.tasks = Some(it as usize)),

@@ -107,10 +107,10 @@ impl Recall {
         let known = known.filter(|it| it.id != context.id && it.state != State::Left);
         let mut known = Vec::from_iter(known.filter(|it| !it.is_forgotten()));
         known.sort_by_key(|it| (!it.is_live(), it.id < context.id));
-        let known = known.into_iter().map(|it| {
-            let nonce = it.nonce;
-            let address = it.gossip.clone();
-            (it.id, Sought { nonce, address })
+        let known = known.into_iter().map(|member| {
+            let nonce = member.nonce;
+            let address = member.gossip.clone();
+            (member.id, Sought { nonce, address })
         });
         let unmet = self.sought.iter().map(|(id, it)| (*id, it.clone()));
         let unmet = unmet.filter(|it| context.table.get(it.0).is_none());

@@ -345,14 +345,14 @@ impl Edges {
     /// Whether a client still has unfinished work, such as requests or tasks, across an uplink. If
     /// `client` is itself an uplink, whether such work is still being finished on it.
     pub(crate) fn is_busy_with(&self, client: ClientId) -> bool {
-        self.0.as_ref().is_some_and(|it| match &it.role {
+        self.0.as_ref().is_some_and(|state| match &state.role {
             Role::Hub(hub) => hub.is_finishing(client),
             Role::Edge(edge) => edge.is_busy_with(client),
         })
     }
 
     pub(crate) fn is_drained(&self, base: &Base) -> bool {
-        self.0.as_ref().is_none_or(|it| match &it.role {
+        self.0.as_ref().is_none_or(|state| match &state.role {
             Role::Hub(hub) => hub.have_edges_moved(base),
             Role::Edge(edge) => edge.is_drained(base),
         })

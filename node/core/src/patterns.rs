@@ -127,7 +127,7 @@ impl Patterns {
         if is_due(self.queues.next_deadline()) {
             let unacked = sessions.in_transit();
             self.queues
-                .note_in_transit(unacked.filter_map(|it| match it {
+                .note_in_transit(unacked.filter_map(|carried| match carried {
                     Carried::Queue(message) => Some(message),
                     _ => None,
                 }));

@@ -236,9 +236,9 @@ impl Services {
         // Drop unsent `Found` messages, which tell the peer which of its requests are still here.
         // They omit answered requests. If such a reply was lost with the old session, the peer
         // would conclude that the request has never run, and resend it.
-        links.remove(peer, |it| {
+        links.remove(peer, |message| {
             matches!(
-                it,
+                message,
                 Message::TellRegistrations | Message::Waiting(Waiting::Found { .. })
             )
         });

@@ -211,8 +211,8 @@ impl<'a> Tunnels<'a> {
     /// tunnel data can now be sent to that peer.
     pub(crate) fn handle_ack(&mut self, peer: Instance) {
         let outbox = self.state.outboxes.get_mut(&peer);
-        if outbox.is_some_and(|it| {
-            it.handle_ack(self.context.sessions.unacked_by(peer), self.context.now)
+        if outbox.is_some_and(|outbox| {
+            outbox.handle_ack(self.context.sessions.unacked_by(peer), self.context.now)
         }) {
             self.context.outputs.push_back(Output::Link(peer));
         }
@@ -226,10 +226,10 @@ impl<'a> Tunnels<'a> {
             self.check_sessions(peer);
         }
         let mut servers = BTreeMap::new();
-        let moved = self.state.connections.iter().filter(|&(_, it)| {
-            let server = servers.entry(it.name());
-            let server = server.or_insert_with(|| self.server_of(it.name()));
-            server.is_some_and(|server| server != it.server())
+        let moved = self.state.connections.iter().filter(|&(_, connection)| {
+            let server = servers.entry(connection.name());
+            let server = server.or_insert_with(|| self.server_of(connection.name()));
+            server.is_some_and(|server| server != connection.server())
         });
         for id in Vec::from_iter(moved.map(|(id, _)| *id)) {
             self.close(id, Some(MOVED));

@@ -55,11 +55,11 @@ impl Address {
 
         let mut found = self.found.subscribe();
         let mut patience = FIRST_LOOKUP;
-        let is_due = self.found.send_if_modified(|it| {
-            if !it.sockets.is_empty() || it.error.is_some() {
+        let is_due = self.found.send_if_modified(|found| {
+            if !found.sockets.is_empty() || found.error.is_some() {
                 patience = LATER_LOOKUP;
             }
-            !std::mem::replace(&mut it.is_pending, true)
+            !std::mem::replace(&mut found.is_pending, true)
         });
         if is_due {
             self.begin_lookup();

@@ -85,10 +85,10 @@ fn table(report: &Edges) -> String {
             edge.backlog.messages,
         ];
 
-        let oldest = edge.waiting.first().map(|it| {
+        let oldest = edge.waiting.first().map(|wait| {
             [
-                age(it.seconds),
-                format!("{}: {} for the {}", it.reason, it.kind, it.to),
+                age(wait.seconds),
+                format!("{}: {} for the {}", wait.reason, wait.kind, wait.to),
             ]
         });
         let oldest = oldest.unwrap_or_default();

@@ -141,7 +141,7 @@ fn receive_bare(socket: &mut bare::Socket) -> Result<Received> {
         return Ok(Received::Nothing);
     }
     let path = socket.frames()[2].first_chunk();
-    Ok(path.map_or(Received::Message, |it| {
-        Received::Probe(u64::from_le_bytes(*it))
+    Ok(path.map_or(Received::Message, |number| {
+        Received::Probe(u64::from_le_bytes(*number))
     }))
 }

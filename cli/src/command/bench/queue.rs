@@ -72,9 +72,10 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
         return Ok(all.to_string());
     }
 
-    let acked = acked.map_or(String::new(), |it| {
-        let [median, min, max] = [it.median, it.min, it.max].map(|it| thousands(it as u64));
-        let ratio = it.median / spread.median;
+    let acked = acked.map_or(String::new(), |acked| {
+        let [median, min, max] =
+            [acked.median, acked.min, acked.max].map(|it| thousands(it as u64));
+        let ratio = acked.median / spread.median;
         format!("\nwith acked pushes: {median} a second ({min} to {max}), {ratio:.2} times as many")
     });
     Ok(format!(

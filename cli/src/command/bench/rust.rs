@@ -99,8 +99,8 @@ impl Subscriber {
             return Ok(Received::Nothing);
         };
         let path = message.frames().get(2).and_then(|it| it.first_chunk());
-        Ok(path.map_or(Received::Message, |it| {
-            Received::Probe(u64::from_le_bytes(*it))
+        Ok(path.map_or(Received::Message, |number| {
+            Received::Probe(u64::from_le_bytes(*number))
         }))
     }
 

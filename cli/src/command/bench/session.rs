@@ -83,9 +83,9 @@ impl Session {
     ) -> Result<Self> {
         let options = |node| rust::options(node, is_encrypted, plan.timeout);
         let publisher = |_| rust::Program::new(options(from)).map(Publisher::Rust);
-        let subscriber = |it: usize| {
-            let options = options(to[it % to.len()]);
-            let subscriber = rust::Subscriber::connect(options, plan.prefix(it), plan.timeout)?;
+        let subscriber = |index: usize| {
+            let options = options(to[index % to.len()]);
+            let subscriber = rust::Subscriber::connect(options, plan.prefix(index), plan.timeout)?;
             Ok(Subscriber::Rust(Box::new(subscriber)))
         };
         Ok(Self {
@@ -99,9 +99,9 @@ impl Session {
     fn connect_bare(plan: &Plan, from: SocketAddr, to: &[SocketAddr]) -> Result<Self> {
         let connect = |node, kind| bare::Socket::connect(node, kind, Some(plan.timeout));
         let publisher = |_| connect(from, "PUB").map(Publisher::Bare);
-        let subscriber = |it: usize| {
-            let mut socket = connect(to[it % to.len()], "SUB")?;
-            socket.send(&[&[b"\x01", plan.prefix(it).as_bytes()].concat()]);
+        let subscriber = |index: usize| {
+            let mut socket = connect(to[index % to.len()], "SUB")?;
+            socket.send(&[&[b"\x01", plan.prefix(index).as_bytes()].concat()]);
             socket.flush()?;
             socket.stream().set_read_timeout(Some(RECEIVE_TIMEOUT))?;
             Ok(Subscriber::Bare(socket))

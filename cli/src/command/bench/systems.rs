@@ -71,7 +71,7 @@ fn libzmq() -> String {
 
 fn node(address: &SocketAddr) -> String {
     let node = route::ask::<Node>(address, "node", &[]);
-    node.map_or("an unknown server".into(), |it| {
-        format!("zmesh {}", it.version)
+    node.map_or("an unknown server".into(), |node| {
+        format!("zmesh {}", node.version)
     })
 }

@@ -174,10 +174,10 @@ fn well(mesh: &Mesh) -> String {
 /// The worst are first, because monitoring programs may cut the line. Each remedy is named once.
 fn line(findings: &[Finding]) -> String {
     let mut remedies = BTreeSet::new();
-    let texts = findings.iter().take(MAX_FINDINGS).map(|it| {
-        match !it.muted && remedies.insert(&it.remedy) {
-            true => format!("{} ({})", it.text, it.remedy),
-            false => it.text.clone(),
+    let texts = findings.iter().take(MAX_FINDINGS).map(|finding| {
+        match !finding.muted && remedies.insert(&finding.remedy) {
+            true => format!("{} ({})", finding.text, finding.remedy),
+            false => finding.text.clone(),
         }
     });
     let more = findings.len().saturating_sub(MAX_FINDINGS);

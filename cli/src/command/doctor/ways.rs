@@ -202,9 +202,9 @@ fn of_other_node(
     if let Some(finding) = duplicate(survey, address, other) {
         return vec![finding];
     }
-    let living = mesh.nodes.iter().any(|it| {
-        let advertised = it.overview.as_ref().map(|it| &it.node.gossip);
-        it.name == node.name && advertised.is_none_or(|gossip| *gossip == node.gossip)
+    let living = mesh.nodes.iter().any(|other| {
+        let advertised = other.overview.as_ref().map(|it| &it.node.gossip);
+        other.name == node.name && advertised.is_none_or(|gossip| *gossip == node.gossip)
     });
     if living {
         return Vec::new();

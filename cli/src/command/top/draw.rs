@@ -64,10 +64,15 @@ fn trouble(app: &App) -> Vec<Line<'static>> {
     };
 
     let mut lines = Vec::from_iter(history.now.missing.as_deref().map(red));
-    lines.extend(history.findings().iter().map(|it| match it.level {
-        Level::Minor | Level::Warning => Line::styled(sample::line(it), Color::Yellow),
-        _ => red(&sample::line(it)),
-    }));
+    lines.extend(
+        history
+            .findings()
+            .iter()
+            .map(|finding| match finding.level {
+                Level::Minor | Level::Warning => Line::styled(sample::line(finding), Color::Yellow),
+                _ => red(&sample::line(finding)),
+            }),
+    );
     if lines.len() > FINDING_LINES {
         let more = lines.split_off(FINDING_LINES - 1).len();
         lines.push(format!("and {more} more findings: `zmesh doctor` lists them").into());

@@ -164,9 +164,9 @@ pub(super) fn requests(overview: &Overview) -> u64 {
 /// last values.
 fn fullest(sample: &Sample) -> Option<(&str, f64)> {
     let with_values = sample.overviews().filter(|it| it.kept.topics > 0);
-    let used = with_values.map(|it| {
-        let part = it.kept.bytes as f64 / it.kept.limit_bytes.max(1) as f64;
-        (&*it.node.name, part)
+    let used = with_values.map(|overview| {
+        let part = overview.kept.bytes as f64 / overview.kept.limit_bytes.max(1) as f64;
+        (&*overview.node.name, part)
     });
     used.max_by(|(_, one), (_, other)| one.total_cmp(other))
 }

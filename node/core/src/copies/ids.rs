@@ -74,9 +74,9 @@ impl Ids {
     /// All ranges of sequence numbers, sorted by origin and number. Each comes with its origin, and
     /// the timestamp by which that origin's ids expire.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Instance, RangeInclusive<u64>, Time)> {
-        self.origins.iter().flat_map(|it| {
-            let ranges = it.ranges.iter();
-            ranges.map(|(first, last)| (it.origin, first..=last, it.used_at))
+        self.origins.iter().flat_map(|of_origin| {
+            let ranges = of_origin.ranges.iter();
+            ranges.map(|(first, last)| (of_origin.origin, first..=last, of_origin.used_at))
         })
     }
 
@@ -86,9 +86,13 @@ impl Ids {
         (origin, number): Id,
     ) -> impl Iterator<Item = (Instance, RangeInclusive<u64>, Time)> {
         let (Ok(index) | Err(index)) = self.find(origin);
-        self.origins[index..].iter().flat_map(move |it| {
-            let ranges = it.ranges.from(if it.origin == origin { number } else { 0 });
-            ranges.map(|(first, last)| (it.origin, first..=last, it.used_at))
+        self.origins[index..].iter().flat_map(move |of_origin| {
+            let ranges = of_origin.ranges.from(if of_origin.origin == origin {
+                number
+            } else {
+                0
+            });
+            ranges.map(|(first, last)| (of_origin.origin, first..=last, of_origin.used_at))
         })
     }
 

@@ -66,10 +66,10 @@ impl Core {
         let now = mesh.awake_time(now);
         let held_bytes = queues.held_bytes() + stats.bytes;
         let reports = values.progress_reports();
-        let stalled = earlier.filter(|it| {
-            left.bytes >= it.left_bytes
-                && held_bytes < it.held_bytes + RECEIVED_BYTES
-                && reports == it.reports
+        let stalled = earlier.filter(|before| {
+            left.bytes >= before.left_bytes
+                && held_bytes < before.held_bytes + RECEIVED_BYTES
+                && reports == before.reports
         });
         let course = self.course.insert(Course {
             left_bytes: left.bytes,

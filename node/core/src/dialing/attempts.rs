@@ -174,9 +174,9 @@ impl Outputs {
     /// Begins the attempts for which slots are free, first those for urgent links and through the
     /// `proven` relay. Returns when the next one may begin.
     pub(super) fn admit(&mut self, proven: Option<Instance>, now: Time) -> Time {
-        let rank = |it: Attempt| {
-            let need = self.needs.get(&it.peer).copied().unwrap_or_default();
-            (need, it.route.relay() != proven)
+        let rank = |attempt: Attempt| {
+            let need = self.needs.get(&attempt.peer).copied().unwrap_or_default();
+            (need, attempt.route.relay() != proven)
         };
         for slots in [&mut self.direct, &mut self.relayed] {
             let admitted = std::iter::from_fn(|| slots.admit(rank, now));

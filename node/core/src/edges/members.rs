@@ -39,7 +39,7 @@ impl Members {
                 );
             }
             Notice::Carriers(new) => {
-                let mut lists = waiting.iter_mut().rev().filter_map(|it| match it {
+                let mut lists = waiting.iter_mut().rev().filter_map(|notice| match notice {
                     Notice::Carriers(old) => Some(old),
                     _ => None,
                 });

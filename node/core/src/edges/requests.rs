@@ -120,8 +120,10 @@ impl<T> Asked<T> {
                 let is_expired = open
                     .until
                     .is_some_and(|it| it + REQUEST_GRACE <= context.now);
-                let stream = stream.as_deref_mut().filter(|it| {
-                    !is_expired && it.has_room() && it.has_room_in(service, first.body.len())
+                let stream = stream.as_deref_mut().filter(|candidate| {
+                    !is_expired
+                        && candidate.has_room()
+                        && candidate.has_room_in(service, first.body.len())
                 });
                 if !is_expired && stream.is_none() {
                     return true;
@@ -247,8 +249,8 @@ impl Request {
         // as expired if this node has just been paused for longer than the service's usual
         // deadline.
         let pause = context.base.mesh().pause().filter(|_| !stream.speaks(2));
-        let is_outdated = pause.is_some_and(|it| {
-            it.length >= usual && context.now < it.resumed_at + V1_REQUESTS_REFUSED_FOR
+        let is_outdated = pause.is_some_and(|paused| {
+            paused.length >= usual && context.now < paused.resumed_at + V1_REQUESTS_REFUSED_FOR
         });
         if is_outdated || left.is_some_and(|it| it < MIN_DEADLINE) {
             let failure = (Code::Timeout.name().into(), EXPIRED.into());

@@ -19,9 +19,9 @@ pub(super) fn merged(waits: impl IntoIterator<Item = Wait>) -> Vec<Wait> {
     let mut all = BTreeMap::new();
     for wait in waits {
         all.entry((wait.is_to_edge, wait.item, wait.reason))
-            .and_modify(|it: &mut Wait| {
-                it.count = it.count.saturating_add(wait.count);
-                it.age = it.age.max(wait.age);
+            .and_modify(|known: &mut Wait| {
+                known.count = known.count.saturating_add(wait.count);
+                known.age = known.age.max(wait.age);
             })
             .or_insert(wait);
     }
@@ -57,9 +57,9 @@ impl Report {
     }
 
     pub(super) fn read(&self, now: Time) -> impl Iterator<Item = Wait> {
-        self.waits.iter().map(move |it| Wait {
-            age: it.age.saturating_add(now.saturating_sub(self.at)),
-            ..*it
+        self.waits.iter().map(move |wait| Wait {
+            age: wait.age.saturating_add(now.saturating_sub(self.at)),
+            ..*wait
         })
     }
 
@@ -68,9 +68,12 @@ impl Report {
     pub(super) fn update(&mut self, waits: Vec<Wait>, now: Time) -> Option<Vec<Wait>> {
         let waits = notable(waits);
         let is_known = |new: &Wait| {
-            self.read(now).any(|it| {
-                Wait { age: new.age, ..it } == *new
-                    && it.age.abs_diff(new.age) < WAIT_REPORTED_AFTER + new.age / PRECISION
+            self.read(now).any(|wait| {
+                Wait {
+                    age: new.age,
+                    ..wait
+                } == *new
+                    && wait.age.abs_diff(new.age) < WAIT_REPORTED_AFTER + new.age / PRECISION
             })
         };
         let is_same = waits.len() == self.waits.len() && waits.iter().all(is_known);

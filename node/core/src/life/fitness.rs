@@ -98,9 +98,9 @@ impl Fitness {
             }
             // If only one peer is fitter, give up the partitions only if this node still hears that
             // peer. A silent peer may be the one that has failed.
-            Some(Standby::Unreachable) => fitter.next().is_some_and(|it| {
-                let is_linked = mesh.is_linked(it) && !mesh.is_cut_off_from(it);
-                fitter.next().is_some() || is_linked || self.reach.unlinked.contains(&it)
+            Some(Standby::Unreachable) => fitter.next().is_some_and(|peer| {
+                let is_linked = mesh.is_linked(peer) && !mesh.is_cut_off_from(peer);
+                fitter.next().is_some() || is_linked || self.reach.unlinked.contains(&peer)
             }),
             _ => fitter.next().is_some(),
         };

@@ -275,7 +275,7 @@ impl Absences {
         let overdue = live
             .chain([self.own.statement()])
             .flat_map(|it| &it.overdue);
-        let overdue = overdue.map(|it| match self.processes.get(it) {
+        let overdue = overdue.map(|id| match self.processes.get(id) {
             Some(process) => process.record.name().into(),
             None => self.own.statement().name.clone(),
         });
@@ -411,11 +411,11 @@ impl Absences {
 
     fn forget(&mut self, mesh: &Mesh, now: Time) {
         let is_full = self.processes.len() > mesh.standings.len() + MAX_REMEMBERED;
-        self.processes.retain(|id, it| {
-            let is_needed = (it.age(now) < ABSENCE_REPORTED_FOR || it.was_awaited)
-                && it.had_last_copies
-                || (it.age(now) < DATA_LOST_AFTER || it.cut != Cut::None) && !is_full;
-            is_needed || it.record.is_loss_open() || mesh.state_of(*id).standing().is_current()
+        self.processes.retain(|id, process| {
+            let is_needed = (process.age(now) < ABSENCE_REPORTED_FOR || process.was_awaited)
+                && process.had_last_copies
+                || (process.age(now) < DATA_LOST_AFTER || process.cut != Cut::None) && !is_full;
+            is_needed || process.record.is_loss_open() || mesh.state_of(*id).standing().is_current()
         });
     }
 

@@ -140,15 +140,15 @@ impl Contact {
             LinkEvent::Accepted | LinkEvent::Closed => self.end_rest(Side::Accepted, now),
             LinkEvent::Refused | LinkEvent::Heard | LinkEvent::Received => {}
         }
-        self.change(now, |it| match event {
-            LinkEvent::Heard => it.heard_at = Some(now),
+        self.change(now, |contact| match event {
+            LinkEvent::Heard => contact.heard_at = Some(now),
             LinkEvent::Received => {
-                it.heard_at = Some(now);
-                if now >= std::mem::replace(&mut it.received_at, now) + LINK_STALLED_AFTER {
-                    it.barrier.raise(Some(Gap::Stall));
+                contact.heard_at = Some(now);
+                if now >= std::mem::replace(&mut contact.received_at, now) + LINK_STALLED_AFTER {
+                    contact.barrier.raise(Some(Gap::Stall));
                 }
             }
-            other => it.state.handle(other),
+            other => contact.state.handle(other),
         })
     }
 

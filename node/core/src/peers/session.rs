@@ -145,12 +145,12 @@ impl Session {
         self.sent = self.sent.and_then(|sent| sent.checked_sub(count));
 
         let mut asked_at = None;
-        let newest_first = self.unacked.drain(..count).rev().map(|it| {
+        let newest_first = self.unacked.drain(..count).rev().map(|unacked| {
             // Compute how long this node waited after sending this message before it asked for an
             // ack. If the peer has acked without being asked, count until the last of the acked
             // messages was sent.
-            let until = *asked_at.insert(it.asked_at.or(asked_at).unwrap_or(it.sent_at));
-            until.saturating_sub(it.sent_at)
+            let until = *asked_at.insert(unacked.asked_at.or(asked_at).unwrap_or(unacked.sent_at));
+            until.saturating_sub(unacked.sent_at)
         });
 
         let mut acked = Vec::from_iter(newest_first);

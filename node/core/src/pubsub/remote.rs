@@ -236,10 +236,14 @@ impl Remote {
     /// The bookkeeping of each batch of published messages that the peer has not acked, sent or
     /// not.
     fn tallies(&self) -> impl Iterator<Item = &Tally> {
-        let sent = self.traffic.on_acks.iter().filter_map(|(_, it)| match it {
-            OnAck::Published(tally) => Some(tally),
-            _ => None,
-        });
+        let sent = self
+            .traffic
+            .on_acks
+            .iter()
+            .filter_map(|(_, on_ack)| match on_ack {
+                OnAck::Published(tally) => Some(tally),
+                _ => None,
+            });
         sent.chain(self.traffic.outgoing.tallies())
     }
 
@@ -247,10 +251,13 @@ impl Remote {
     /// sent batches first.
     fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         let traffic = &mut self.traffic;
-        let sent = traffic.on_acks.iter_mut().filter_map(|(_, it)| match it {
-            OnAck::Published(tally) => Some(tally),
-            _ => None,
-        });
+        let sent = traffic
+            .on_acks
+            .iter_mut()
+            .filter_map(|(_, on_ack)| match on_ack {
+                OnAck::Published(tally) => Some(tally),
+                _ => None,
+            });
         sent.chain(traffic.outgoing.tallies_mut())
     }
 

@@ -122,9 +122,9 @@ impl Queues {
     /// Each queue with ready tasks: its name, its number of tasks without dead letters, and for how
     /// long its oldest ready task has waited.
     pub(crate) fn longest_waits(&self, now: Time) -> impl Iterator<Item = (&Bytes, u64, Time)> {
-        self.owner.named_copies().filter_map(move |(name, it)| {
-            let count = it.store.len() - it.store.dead();
-            Some((name, count as u64, it.store.longest_wait(now)?))
+        self.owner.named_copies().filter_map(move |(name, copy)| {
+            let count = copy.store.len() - copy.store.dead();
+            Some((name, count as u64, copy.store.longest_wait(now)?))
         })
     }
 

@@ -376,8 +376,8 @@ impl QueueOwner {
         let pieces = self.groups.renumber(context, copy, ids);
         self.moves.note((from, to), &copy.store, ids, &pieces);
         for piece in pieces {
-            self.merge(context, to, |context, it| {
-                it.merge(context, piece, Source::Paced)
+            self.merge(context, to, |context, owned| {
+                owned.merge(context, piece, Source::Paced)
             });
         }
         self.advance(context, to);

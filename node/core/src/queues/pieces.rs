@@ -56,8 +56,8 @@ impl Queues {
         let context = &mut self.context;
         let owner = &mut self.owner;
         owner.adopt_finished(context, &self.replicas, queue, &piece);
-        context.with_stored(stored, |it| {
-            owner.handle_piece(it, from, queue, seq, last, piece)
+        context.with_stored(stored, |context| {
+            owner.handle_piece(context, from, queue, seq, last, piece)
         });
     }
 
@@ -87,8 +87,8 @@ impl Queues {
             self.tell_held(key.node, &key.queue);
         }
         let replicas = &mut self.replicas;
-        self.context.with_stored(stored, |it| {
-            replicas.handle_change(it, key, after, seq, &change)
+        self.context.with_stored(stored, |context| {
+            replicas.handle_change(context, key, after, seq, &change)
         });
         if matches!(change, Change::Seen(_) | Change::Forget) {
             self.advance_spares();

@@ -98,7 +98,7 @@ impl Pushes {
         let queues = self.queues.values();
         queues
             .flat_map(|it| it.up_to(self.marked))
-            .map(|it| match it.source {
+            .map(|push| match push.source {
                 Source::Pusher(client) => Some(client),
                 _ => None,
             })

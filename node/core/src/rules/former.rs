@@ -64,8 +64,8 @@ impl Former {
         }));
         all.sort_by_key(|it| it.age_ms);
         let mut bytes = 0;
-        all.retain(|it| {
-            bytes += it.topics.iter().map(Topic::bytes).sum::<usize>();
+        all.retain(|rules| {
+            bytes += rules.topics.iter().map(Topic::bytes).sum::<usize>();
             bytes <= MESSAGE_BYTES
         });
         all

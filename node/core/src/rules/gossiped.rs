@@ -36,9 +36,9 @@ impl MeshRules {
     pub(crate) fn to_gossiped(&self) -> Option<Vec<u8>> {
         let version = self.own.version;
         let topics = &self.own.settings.topics;
-        let precedes = |it: &&Known| {
-            let is_older = it.until.is_none() && it.rules.version < version;
-            let is_alike = !it.differs_from(&self.own) && it.flags == self.own_flags;
+        let precedes = |known: &&Known| {
+            let is_older = known.until.is_none() && known.rules.version < version;
+            let is_alike = !known.differs_from(&self.own) && known.flags == self.own_flags;
             is_older && is_alike
         };
         (self.others.values().filter(precedes).count() < RELAYING).then(|| {

@@ -35,10 +35,10 @@ impl MeshRules {
         let members = members.map(|it| (it.relayed(now), it.positions()));
         let topics = self.merged.iter().map(Topic::of).collect();
         let merged = [FormerRules { topics, age_ms: 0 }].into_iter();
-        let merged = merged.chain(self.former.export(now)).map(|it| {
+        let merged = merged.chain(self.former.export(now)).map(|former| {
             let mut rules = MemberRules::unnamed(MERGED);
-            rules.settings.topics = it.topics;
-            rules.absent_ms = it.age_ms;
+            rules.settings.topics = former.topics;
+            rules.absent_ms = former.age_ms;
             (rules, Positions::new())
         });
 

@@ -358,9 +358,9 @@ impl Reads {
     /// Repeats the reads that have no request under way to the present owner of their topic.
     /// Requests to `interrupted` count as lost, because a new session with that peer has begun.
     pub(super) fn reroute(&mut self, context: &mut Context, interrupted: Option<Instance>) {
-        let is_stuck = |it: &Open| match it.step {
+        let is_stuck = |open: &Open| match open.step {
             Step::Answer(node) | Step::Page(node) => {
-                Some(node) == interrupted || node != context.mesh.live_owner_of(it.partition)
+                Some(node) == interrupted || node != context.mesh.live_owner_of(open.partition)
             }
             Step::Turn(_) | Step::Shared(_) | Step::Room(_) | Step::Tick => true,
         };

@@ -223,8 +223,8 @@ impl Horizon {
         }
 
         let partitions = std::mem::take(&mut rows.partitions).into_iter();
-        (stale.partitions, rows.partitions) = partitions.partition(|(partition, it)| {
-            !it.topics.is_empty() && self.of(Scope::of_partition(*partition)) > written_ms
+        (stale.partitions, rows.partitions) = partitions.partition(|(partition, stored)| {
+            !stored.topics.is_empty() && self.of(Scope::of_partition(*partition)) > written_ms
         });
         (stale.tasks() + stale.topics() > 0).then_some(stale)
     }

@@ -253,9 +253,9 @@ impl Context {
     /// Whether pieces of copies wait for the link to a node.
     pub(super) fn is_sending_copies(&self, to: Instance) -> bool {
         let mut waiting = self.messages.get(&to).into_iter().flatten();
-        waiting.any(|it| {
+        waiting.any(|message| {
             matches!(
-                it,
+                message,
                 Message::Merge(_) | Message::Delta(..) | Message::Overwritten(..)
             )
         })

@@ -486,10 +486,10 @@ pub(super) fn hurry_replica(
     partition: PartitionId,
 ) -> bool {
     let replica = log.and_then(|it| it.replica).filter(|it| !it.is_complete);
-    replica.is_some_and(|it| {
+    replica.is_some_and(|replica| {
         context
             .transfers
-            .hurry(it.node, Purpose::Replica(partition))
+            .hurry(replica.node, Purpose::Replica(partition))
     })
 }
 

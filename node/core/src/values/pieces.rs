@@ -134,9 +134,9 @@ impl Snapshot {
 /// Shortens `topic` to its first entries, up to the one with which their size reaches `bytes`.
 /// Returns the removed entries, if any.
 fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntries> {
-    let first = topic.entries.iter().position(|it| {
+    let first = topic.entries.iter().position(|entry| {
         let is_beyond = bytes == 0;
-        bytes = bytes.saturating_sub(it.message.len() + MESSAGE_BYTES);
+        bytes = bytes.saturating_sub(entry.message.len() + MESSAGE_BYTES);
         is_beyond
     })?;
     let entries = topic.entries.drain(..first).collect();
@@ -223,17 +223,18 @@ impl Incoming {
     /// Drops the partly received copies that no longer belong at this node, because their senders
     /// will not finish them.
     pub(super) fn forget_abandoned(&mut self, context: &Context, copies: &Copies) {
-        self.0.retain(|(_, partition), it| match it.all.offer {
-            Some(_) => context.mine.contains(*partition) || copies.owns(*partition),
-            None => !copies.owns(*partition),
-        });
+        self.0
+            .retain(|(_, partition), partial| match partial.all.offer {
+                Some(_) => context.mine.contains(*partition) || copies.owns(*partition),
+                None => !copies.owns(*partition),
+            });
     }
 
     /// Drops the partly received copies of these partitions from `owner`, which has chosen another
     /// node as their replica.
     pub(super) fn forget_replicas(&mut self, owner: Instance, partitions: &PartitionSet) {
-        self.0.retain(|(from, partition), it| {
-            *from != owner || it.all.offer.is_some() || !partitions.contains(*partition)
+        self.0.retain(|(from, partition), partial| {
+            *from != owner || partial.all.offer.is_some() || !partitions.contains(*partition)
         });
     }
 

@@ -109,9 +109,9 @@ impl Replication {
     /// The replicas whose acks are overdue although all changes were sent. A message was probably
     /// lost with a session.
     pub(super) fn stalled(&self, context: &Context) -> Vec<Instance> {
-        let is_stalled = |(node, it): &(&Instance, &Sending)| {
-            let is_late = context.now.saturating_sub(it.progress_at) >= REPLICA_ACK_TIMEOUT;
-            is_late && !it.unacked.is_empty() && !context.is_sending(**node)
+        let is_stalled = |(node, sending): &(&Instance, &Sending)| {
+            let is_late = context.now.saturating_sub(sending.progress_at) >= REPLICA_ACK_TIMEOUT;
+            is_late && !sending.unacked.is_empty() && !context.is_sending(**node)
         };
         let stalled = self.sending.iter().filter(is_stalled);
         stalled.map(|(node, _)| *node).collect()

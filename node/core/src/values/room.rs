@@ -193,36 +193,38 @@ impl Room {
         if now >= self.merged_until {
             self.merged.clear();
         }
-        self.skipped.retain(|partition, it| {
+        self.skipped.retain(|partition, skipped| {
             // Stop waiting for a peer's copy if the peer has gone, or the ring no longer assigns
             // the partition to this node. In both cases, the copy will not be resent here.
             let is_mine = context.mine.contains(*partition);
-            it.holders
+            skipped
+                .holders
                 .retain(|node| is_mine && context.mesh.live().contains(node));
 
             // If the mesh already reports that data may be missing, stop waiting for values whose
             // sender has gone. Readers then get the available values and an error.
             if context.mesh.coverage() == Coverage::Partial {
-                it.give_up(context);
+                skipped.give_up(context);
             }
 
-            let is_gone = copies.owns(*partition) && now >= it.at + SKIPPED_VALUES_TIMEOUT;
+            let is_gone = copies.owns(*partition) && now >= skipped.at + SKIPPED_VALUES_TIMEOUT;
             // Stop waiting for the missing values if this node has handed the partition off and
             // only parks its copy. No peer will send them here.
             let is_needless = !is_mine && parked.contains(*partition);
             let Some(log) = copies
                 .log(*partition)
-                .filter(|_| !is_gone && !is_needless && !it.is_merged())
+                .filter(|_| !is_gone && !is_needless && !skipped.is_merged())
             else {
                 copies.set_lacking(*partition, false);
                 return false;
             };
 
-            let is_due =
-                log.is_replica && it.bytes <= free && now >= it.at + ASK_SKIPPED_VALUES_EVERY;
+            let is_due = log.is_replica
+                && skipped.bytes <= free
+                && now >= skipped.at + ASK_SKIPPED_VALUES_EVERY;
             if let Some(owner) = log.owner.filter(|_| is_due) {
-                free -= it.bytes;
-                it.at = now;
+                free -= skipped.bytes;
+                skipped.at = now;
                 context.send(owner, Message::Incomplete(*partition));
             }
             true

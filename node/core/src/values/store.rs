@@ -267,8 +267,8 @@ impl Store {
     /// Whether this record, or a later record of the same origin and partition, was stored before.
     pub(super) fn has_seen(&self, record: &Record) -> bool {
         let copy = self.copies.get(&record.partition());
-        copy.is_some_and(|it| {
-            it.numbers
+        copy.is_some_and(|copy| {
+            copy.numbers
                 .contains((record.origin, record.header.last().get()))
         })
     }

@@ -50,8 +50,8 @@ pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Out
     }
 
     let answer = http::delete(args.ask.target.node(), path, &[("queue", name)])?;
-    let (_, outcome) = print(args, answer, |it| {
-        format!("removed {}", counted(it, "task"))
+    let (_, outcome) = print(args, answer, |count| {
+        format!("removed {}", counted(count, "task"))
     })?;
     Ok(outcome)
 }

@@ -360,20 +360,20 @@ impl Edge {
             allowed.is_some_and(|it| !with_values.and(it).iter().all(is_here))
         });
         self.withheld.retain(|(client, prefix), until| {
-            let waits =
-                self.sessions
-                    .terms()
-                    .filter(|_| context.now < *until)
-                    .is_some_and(|terms| {
-                        let asked = Prefixes::from_iter([prefix.clone()])
-                            .and(terms.allowed(Right::Subscribe));
-                        asked.iter().any(|it| {
-                            !is_reserved(it) && !rules.keeps_all(it) && !topics.covers(it)
-                        }) || asked
-                            .and(rules.keeping())
-                            .iter()
-                            .any(|it| !values.covers(it))
-                    });
+            let waits = self
+                .sessions
+                .terms()
+                .filter(|_| context.now < *until)
+                .is_some_and(|terms| {
+                    let asked =
+                        Prefixes::from_iter([prefix.clone()]).and(terms.allowed(Right::Subscribe));
+                    asked.iter().any(|prefix| {
+                        !is_reserved(prefix) && !rules.keeps_all(prefix) && !topics.covers(prefix)
+                    }) || asked
+                        .and(rules.keeping())
+                        .iter()
+                        .any(|it| !values.covers(it))
+                });
             if !waits {
                 context
                     .base

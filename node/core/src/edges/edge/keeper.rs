@@ -88,9 +88,9 @@ impl Keeper {
     /// Whether the edge can answer a get for `prefix` without the hub. It can if it has read all
     /// these values from the hub, or if it has written the topic itself and cannot ask the hub.
     pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
-        self.profile.as_ref().is_some_and(|it| {
-            it.mirrored.covers(prefix)
-                || !may_ask(prefix, sessions) && it.unconfirmed.covers(prefix)
+        self.profile.as_ref().is_some_and(|profile| {
+            profile.mirrored.covers(prefix)
+                || !may_ask(prefix, sessions) && profile.unconfirmed.covers(prefix)
         })
     }
 

@@ -126,10 +126,12 @@ impl Profile {
     fn set_unconfirmed(&mut self, names: Vec<Bytes>) {
         let all = names.into_iter();
         let mut bytes = 0;
-        let fitting = all.filter(|it| !self.mirrored.covers(it)).take_while(|it| {
-            bytes += it.len();
-            bytes <= MAX_UNCONFIRMED
-        });
+        let fitting = all
+            .filter(|it| !self.mirrored.covers(it))
+            .take_while(|name| {
+                bytes += name.len();
+                bytes <= MAX_UNCONFIRMED
+            });
         self.unconfirmed = fitting.collect();
     }
 }

@@ -91,9 +91,9 @@ impl Aggregates {
         self.next_count = now + SHORT_SUBSCRIPTION_PAUSE;
         self.ended.insert(prefix.clone(), now);
 
-        let is_common = |it: &Bytes| {
-            let narrower = count_within(&self.all, it);
-            let count = count_within(&self.ended, it).max(narrower + 1);
+        let is_common = |prefix: &Bytes| {
+            let narrower = count_within(&self.all, prefix);
+            let count = count_within(&self.ended, prefix).max(narrower + 1);
             count >= MIN_SUBSCRIPTIONS && self.all.len() - narrower < MAX_AGGREGATES
         };
         if let Some(aggregate) = stems(&prefix).find(is_common) {

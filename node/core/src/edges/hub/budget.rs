@@ -66,18 +66,18 @@ impl Hub {
     /// picks the client rule that uses the most memory, that rule's largest connection, and that
     /// connection's largest buffer.
     fn excess(&self, context: &Context<'_>) -> Vec<Buffer> {
-        let sessions = self.sessions.iter().map(|(id, it)| {
+        let sessions = self.sessions.iter().map(|(id, session)| {
             (
-                it.memory(),
+                session.memory(),
                 Buffer::Session(*id),
-                it.connection(),
-                &it.owner().rule,
+                session.connection(),
+                &session.owner().rule,
             )
         });
 
-        let all = sessions.chain(self.connections.iter().map(|(id, it)| {
+        let all = sessions.chain(self.connections.iter().map(|(id, connection)| {
             let bytes = context.common.unwritten(*id).unwrap_or(0);
-            (bytes, Buffer::Unwritten(*id), Some(*id), &it.rule)
+            (bytes, Buffer::Unwritten(*id), Some(*id), &connection.rule)
         }));
         let mut total = all.clone().map(|it| it.0).sum::<usize>();
         let mut excess = Vec::new();

@@ -70,12 +70,12 @@ impl Custodies {
 
         let names = edge.aliases.iter().chain([&edge.name]);
         for name in names.filter(|_| new.founder.is_some()) {
-            self.change((name.clone(), edge.client.clone()), |it| {
-                if it.custody.is_open && it.custody.founder != new.founder {
-                    it.named_until = context.now + EDGE_LOSS_REPORTED_FOR;
+            self.change((name.clone(), edge.client.clone()), |known| {
+                if known.custody.is_open && known.custody.founder != new.founder {
+                    known.named_until = context.now + EDGE_LOSS_REPORTED_FOR;
                     context.output(Output::EdgeEmptied(name.clone()));
                 }
-                it.custody = if *name == edge.name {
+                known.custody = if *name == edge.name {
                     new
                 } else {
                     Custody::default()
@@ -191,11 +191,11 @@ impl Custodies {
 
     fn notice<'a>(&self, keys: impl Iterator<Item = &'a Key>, now: Time) -> Option<Notice> {
         let entries = keys.filter_map(|it| self.edges.get_key_value(it));
-        let all = Vec::from_iter(entries.map(|(key, it)| KnownCustody {
+        let all = Vec::from_iter(entries.map(|(key, known)| KnownCustody {
             edge: key.clone(),
-            version: it.version,
-            custody: it.custody,
-            named_for: it.named_until.saturating_sub(now),
+            version: known.version,
+            custody: known.custody,
+            named_for: known.named_until.saturating_sub(now),
         }));
         (!all.is_empty()).then_some(Notice::Custodies(all))
     }

@@ -44,8 +44,9 @@ impl Hub {
         if !context.common.is_leaving || context.base.mesh().live().is_empty() {
             return;
         }
-        let is_due = |it: &Connection| {
-            it.protocol >= 2 && matches!(it.departure, Departure::Untold | Departure::Asked)
+        let is_due = |connection: &Connection| {
+            connection.protocol >= 2
+                && matches!(connection.departure, Departure::Untold | Departure::Asked)
         };
         let due = self.connections.iter().filter(|it| is_due(it.1));
         for client in Vec::from_iter(due.map(|it| *it.0)) {

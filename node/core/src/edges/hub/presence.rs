@@ -80,10 +80,10 @@ impl Presence {
             self.names.values().map(BTreeMap::len).sum::<usize>() == self.count
         });
         self.names.retain(|_, uplinks| {
-            uplinks.retain(|(node, _), it| {
-                it.is_live = base.mesh().is_live(Instance(*node));
-                base.context.now < it.until
-                    && (it.is_live || base.sessions().has_member(Instance(*node)))
+            uplinks.retain(|(node, _), open| {
+                open.is_live = base.mesh().is_live(Instance(*node));
+                base.context.now < open.until
+                    && (open.is_live || base.sessions().has_member(Instance(*node)))
             });
             !uplinks.is_empty()
         });

@@ -106,12 +106,12 @@ impl Published {
 
     fn notices<'a>(&self, origins: impl Iterator<Item = &'a Origin>, now: Time) -> Vec<Notice> {
         let ranges = origins.filter_map(|it| self.all.get_key_value(it));
-        let entries = Vec::from_iter(ranges.map(|((rule, origin), it)| Entry {
+        let entries = Vec::from_iter(ranges.map(|((rule, origin), range)| Entry {
             rule: rule.clone(),
             origin: *origin,
-            after: it.after,
-            last: it.last,
-            left: it.until.saturating_sub(now),
+            after: range.after,
+            last: range.last,
+            left: range.until.saturating_sub(now),
         }));
         let parts = entries.chunks(PER_NOTICE);
         parts.map(|it| Notice::Published(it.into())).collect()

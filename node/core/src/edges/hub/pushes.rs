@@ -67,10 +67,10 @@ impl Pushes {
                 .rule
                 .as_ref()
                 .is_none_or(|it| it.allows(Right::Push, &queue));
-            let is_sound = |it: &OutboxTask| {
-                it.previous < it.id.1
-                    && it.id.1 < u64::MAX / 2
-                    && fits(&it.body, context.common.settings.limits)
+            let is_sound = |task: &OutboxTask| {
+                task.previous < task.id.1
+                    && task.id.1 < u64::MAX / 2
+                    && fits(&task.body, context.common.settings.limits)
             };
             if !is_allowed || wrong_queue_name(&queue).is_some() || !tasks.iter().all(is_sound) {
                 return Err(Broken);

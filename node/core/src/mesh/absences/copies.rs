@@ -48,9 +48,11 @@ impl Absences {
 
     /// Whether data of the member `name` may be missing, and no operator has accepted its loss.
     pub fn is_loss_open(&self, mesh: &Mesh, name: &str) -> bool {
-        let is_open = |it: &Record| {
-            let counts = it.may_return() || mesh.state_of(it.process).standing().is_current();
-            it.is_loss_open() || !it.fate.is_accepted && counts && self.had_last_copies(it)
+        let is_open = |record: &Record| {
+            let counts =
+                record.may_return() || mesh.state_of(record.process).standing().is_current();
+            record.is_loss_open()
+                || !record.fate.is_accepted && counts && self.had_last_copies(record)
         };
         self.awaited.contains(name) || self.away().filter(|it| it.name() == name).any(is_open)
     }

@@ -86,9 +86,9 @@ impl Absences {
 
     /// Updates the list of members whose data is gone, and returns the names that are new in it.
     pub(crate) fn review_emptied(&mut self, mesh: &Mesh) -> Vec<String> {
-        let lost = self.processes.values().filter(|it| {
-            matches!(it.cut, Cut::Lost(_))
-                || it.away.is_some() && self.is_lost_in_memory(&it.record)
+        let lost = self.processes.values().filter(|process| {
+            matches!(process.cut, Cut::Lost(_))
+                || process.away.is_some() && self.is_lost_in_memory(&process.record)
         });
         let names = BTreeSet::from_iter(lost.map(|it| it.record.name().to_owned()));
         let before = std::mem::replace(&mut self.emptied, names);

@@ -109,8 +109,8 @@ impl Record {
     /// evidently run since. They stay only if its node is known to have restarted.
     pub(super) fn merge(&mut self, other: &Self) {
         let version = self.statement.version.max(other.statement.version);
-        let [own, theirs] = [&*self, other].map(|it| match it.fate {
-            fate if it.statement.version == version => fate,
+        let [own, theirs] = [&*self, other].map(|side| match side.fate {
+            fate if side.statement.version == version => fate,
             fate if fate.successor.is_none() => fate.reset(),
             fate => Fate {
                 is_witnessed: false,

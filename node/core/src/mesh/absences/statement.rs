@@ -118,9 +118,9 @@ impl Own {
     /// those that this node still waits for. After `DATA_LOST_AFTER`, a peer's values count as
     /// lost.
     fn await_overdue(&mut self, all: BTreeSet<Instance>, awake: Awake) -> BTreeSet<Instance> {
-        let until = |it| {
+        let until = |peer| {
             self.overdue
-                .get(&it)
+                .get(&peer)
                 .copied()
                 .unwrap_or(awake + DATA_LOST_AFTER)
         };

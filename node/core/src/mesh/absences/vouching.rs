@@ -41,9 +41,9 @@ impl Absences {
         let open = BTreeSet::from_iter(open.map(|it| it.name().to_owned()));
         let mut vouched = std::mem::take(&mut self.evidence.vouched);
         if self.misses_nothing(mesh) {
-            let new = self.live().filter(|it| {
-                let name = it.record.name();
-                !vouched.contains(name) && !open.contains(name) && self.is_replicated(it)
+            let new = self.live().filter(|process| {
+                let name = process.record.name();
+                !vouched.contains(name) && !open.contains(name) && self.is_replicated(process)
             });
             vouched.extend(Vec::from_iter(new.map(|it| it.record.name().to_owned())));
         }
@@ -154,15 +154,17 @@ impl Absences {
     /// Whether `name` is the only absent member that matters: every node that may share copies with
     /// it is running with an intact disk.
     fn is_only_absent(&self, name: &str) -> bool {
-        self.away().all(|it| {
-            if it.name() == name {
-                let is_alone = it.statement.has_only_copy && self.is_open(it);
-                return !is_alone && it.fate.successor != Some(Stored::Lost);
+        self.away().all(|record| {
+            if record.name() == name {
+                let is_alone = record.statement.has_only_copy && self.is_open(record);
+                return !is_alone && record.fate.successor != Some(Stored::Lost);
             }
-            let is_here = it.name() == self.own.statement().name
-                || self.live().any(|live| live.record.name() == it.name());
-            is_here && it.fate.successor == Some(Stored::Intact)
-                || it.fate.is_witnessed && !it.fate.is_covered() && !self.had_last_copies(it)
+            let is_here = record.name() == self.own.statement().name
+                || self.live().any(|live| live.record.name() == record.name());
+            is_here && record.fate.successor == Some(Stored::Intact)
+                || record.fate.is_witnessed
+                    && !record.fate.is_covered()
+                    && !self.had_last_copies(record)
         })
     }
 }

@@ -155,8 +155,8 @@ pub(super) fn handle_start(context: &mut Context, client: ClientId) {
     if context.snapshots.is_watcher(client)
         && !context.catching_up.has_begun(client)
         && catching_up::has_room(context, client)
-        && prefixes(context, client).all(|it| {
-            context.catching_up.is_reading(client, it) || !context.orders.may_have_state(it)
+        && prefixes(context, client).all(|prefix| {
+            context.catching_up.is_reading(client, prefix) || !context.orders.may_have_state(prefix)
         })
     {
         context.refresh.note_snapshot(client);

@@ -208,13 +208,13 @@ impl AbsentMembers {
     /// `is_cut_off`, because it could not see them return at another node.
     pub(super) fn expired(&mut self, awake: Awake, is_cut_off: bool) -> Vec<(Vec<u8>, bool)> {
         let tick = awake.since(self.ticked_at.replace(awake).unwrap_or(awake));
-        let over = self.groups.iter_mut().filter_map(|(name, it)| {
-            if is_cut_off && it.has_credit {
-                it.suspended_for = MAX_ABSENCE_SUSPENSION.min(it.suspended_for + tick);
+        let over = self.groups.iter_mut().filter_map(|(name, group)| {
+            if is_cut_off && group.has_credit {
+                group.suspended_for = MAX_ABSENCE_SUSPENSION.min(group.suspended_for + tick);
             }
-            let time = absence_of(&self.rules, name, it.has_credit).unwrap_or(ABSENCE);
-            let end = *it.since.get_or_insert(awake) + time + it.suspended_for;
-            (end <= awake).then(|| (name.clone(), it.has_credit))
+            let time = absence_of(&self.rules, name, group.has_credit).unwrap_or(ABSENCE);
+            let end = *group.since.get_or_insert(awake) + time + group.suspended_for;
+            (end <= awake).then(|| (name.clone(), group.has_credit))
         });
         over.collect()
     }

@@ -442,8 +442,8 @@ impl NamedClient {
     ) -> Option<ClientState> {
         let other = self.others.get_mut(&node)?;
         let progress = context.clients.progress(self.client);
-        let (received, reported) = progress.map_or((Vec::new(), other.reported), |it| {
-            it.received.after(other.reported, most)
+        let (received, reported) = progress.map_or((Vec::new(), other.reported), |progress| {
+            progress.received.after(other.reported, most)
         });
         other.reported = reported;
 

@@ -346,8 +346,8 @@ impl Progress {
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
         let waiting = self.waiting.iter().map(|(_, (origin, _), _)| *origin);
         let waiting: BTreeSet<Instance> = waiting.collect();
-        self.received.retain(|(it, stream)| {
-            stream == StreamId::MARKS || is_here(it) || waiting.contains(&it)
+        self.received.retain(|(origin, stream)| {
+            stream == StreamId::MARKS || is_here(origin) || waiting.contains(&origin)
         });
         if self.is_active {
             self.passed = 0;

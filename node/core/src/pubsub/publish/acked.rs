@@ -160,12 +160,12 @@ impl AckedPublishing {
         let Some(before) = context.now.checked_sub(ACKED_PUBLISH_TIMEOUT) else {
             return;
         };
-        self.awaited.retain(|_, it| {
-            let is_late = it.since <= before && !it.is_patient;
+        self.awaited.retain(|_, awaited| {
+            let is_late = awaited.since <= before && !awaited.is_patient;
             if is_late {
                 context
                     .outputs
-                    .push_back(it.unpublished(PublishError::Late));
+                    .push_back(awaited.unpublished(PublishError::Late));
             }
             !is_late
         });

@@ -291,9 +291,12 @@ impl Publishers {
 
     /// Whether a publisher would have to wait if it had twice as much in flight.
     pub(crate) fn is_half_used(&self, id: ClientId) -> bool {
-        self.clients.get(&id).is_some_and(|it| {
-            let undone = it.undone.saturating_mul(2);
-            !self.load.has_room(&Publisher { undone, ..*it })
+        self.clients.get(&id).is_some_and(|publisher| {
+            let undone = publisher.undone.saturating_mul(2);
+            !self.load.has_room(&Publisher {
+                undone,
+                ..*publisher
+            })
         })
     }
 

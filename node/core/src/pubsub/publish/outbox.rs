@@ -239,9 +239,14 @@ impl Outbox {
     /// Whether only dead nodes still lack the records that were sent to a partition's owner.
     pub(crate) fn is_reached(&self, stream: StreamId) -> bool {
         let state = self.streams.get(&stream);
-        state.is_some_and(|it| {
-            let unsent = it.undone.len() - it.assigned;
-            it.undone.iter().rev().skip(unsent).all(|it| it.is_reached)
+        state.is_some_and(|stream_state| {
+            let unsent = stream_state.undone.len() - stream_state.assigned;
+            stream_state
+                .undone
+                .iter()
+                .rev()
+                .skip(unsent)
+                .all(|it| it.is_reached)
         })
     }
 

@@ -210,13 +210,14 @@ impl Batches {
             self.end_gaps(policy.as_deref(), chunk);
         }
 
-        let joins = self.queue.back().is_some_and(|it| {
-            let is_alike = (it.tally.exempt, it.tally.excused) == (tally.exempt, tally.excused);
-            let has_room = it.batch.has_room() && it.parts.is_empty();
+        let joins = self.queue.back().is_some_and(|queued| {
+            let is_alike =
+                (queued.tally.exempt, queued.tally.excused) == (tally.exempt, tally.excused);
+            let has_room = queued.batch.has_room() && queued.parts.is_empty();
             is_alike
-                && it.kind == kind
-                && it.batch.origin == origin
-                && it.policy == policy
+                && queued.kind == kind
+                && queued.batch.origin == origin
+                && queued.policy == policy
                 && has_room
         });
         if !joins {

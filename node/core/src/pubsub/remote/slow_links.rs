@@ -215,8 +215,8 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
 
     let has_unacked = |bytes: usize| {
         let mut sum = 0;
-        peer.tallies().any(|it| {
-            sum += it.bytes + it.flights.len() * RECORD_BYTES;
+        peer.tallies().any(|tally| {
+            sum += tally.bytes + tally.flights.len() * RECORD_BYTES;
             sum >= bytes
         })
     };

@@ -58,12 +58,13 @@ impl Router {
     pub(crate) fn announcers_of(&self, text: &str) -> impl Iterator<Item = Instance> {
         let prefix = prefix(text);
         let peers = self.context.peers.iter();
-        peers.filter_map(move |it| {
-            it.traffic
+        peers.filter_map(move |remote| {
+            remote
+                .traffic
                 .interest
                 .prefixes()
                 .contains(&prefix[..])
-                .then_some(it.instance())
+                .then_some(remote.instance())
         })
     }
 

@@ -127,8 +127,8 @@ impl Router {
     /// `note_barrier`.
     pub(crate) fn may_answer_barrier(&self, peer: Instance) -> bool {
         let peer = self.context.peers.by_instance(peer);
-        peer.is_none_or(|it| {
-            it.traffic.outgoing.may_answer_barrier() && !it.traffic.due.has_subscriptions()
+        peer.is_none_or(|remote| {
+            remote.traffic.outgoing.may_answer_barrier() && !remote.traffic.due.has_subscriptions()
         })
     }
 

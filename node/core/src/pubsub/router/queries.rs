@@ -245,8 +245,8 @@ impl Router {
     /// groups.
     pub(crate) fn subscriptions_of(&self, client: ClientId) -> BTreeSet<Vec<u8>> {
         let state = self.context.clients.get(client);
-        state.map_or_else(BTreeSet::new, |it| {
-            let own = it
+        state.map_or_else(BTreeSet::new, |client| {
+            let own = client
                 .subscribed()
                 .prefixes()
                 .iter()

@@ -105,13 +105,13 @@ impl Incoming {
     /// without a limit. Returns these queues with their senders, which the caller must ask.
     pub(in crate::queues) fn expire(&mut self, mesh: &Mesh, now: Awake) -> Vec<(Bytes, Instance)> {
         let mut silent = BTreeSet::new();
-        self.awaited_until.retain(|it, until| {
-            if !mesh.is_live(*it) {
+        self.awaited_until.retain(|node, until| {
+            if !mesh.is_live(*node) {
                 // The sender of a hand-off has died, so shorten the wait for its tasks. Still wait
                 // a moment, because the node with the sender's replica may continue the hand-off.
                 *until = (now + AGREEMENT_TIMEOUT).min(*until);
             }
-            *it == mesh.me() || now < *until || !silent.insert(*it)
+            *node == mesh.me() || now < *until || !silent.insert(*node)
         });
         if silent.is_empty() {
             return Vec::new();
@@ -120,13 +120,13 @@ impl Incoming {
         let mut overdue = Vec::new();
         self.queues.retain(|queue, senders| {
             let is_own = || mesh.owner_of(Partition::of_topic(queue)) == Some(mesh.me());
-            senders.retain(|from, it| {
+            senders.retain(|from, transfer| {
                 if !silent.contains(from) {
                     return true;
                 }
-                it.is_overdue = it.lacks_ids() && mesh.answers(*from) && is_own();
-                overdue.extend(it.is_overdue.then(|| (queue.clone(), *from)));
-                it.is_overdue
+                transfer.is_overdue = transfer.lacks_ids() && mesh.answers(*from) && is_own();
+                overdue.extend(transfer.is_overdue.then(|| (queue.clone(), *from)));
+                transfer.is_overdue
             });
             !senders.is_empty()
         });

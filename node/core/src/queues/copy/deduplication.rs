@@ -159,11 +159,11 @@ impl Deduplication {
     /// Exports an idempotency key with its age and the ids of its tasks, for another copy of the
     /// queue.
     pub(in crate::queues) fn get(&self, key: u128, now: Time) -> Option<MessageId> {
-        self.ids.get(key).map(|it| MessageId {
+        self.ids.get(key).map(|known| MessageId {
             key,
-            age_ms: age_ms(it.created, now),
+            age_ms: age_ms(known.created, now),
             is_closed: false,
-            tasks: it.tasks.to_vec(),
+            tasks: known.tasks.to_vec(),
         })
     }
 

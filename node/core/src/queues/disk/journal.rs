@@ -344,9 +344,9 @@ impl Journal {
     /// Takes as many of the tasks that wait to be erased from the disk as one batch may erase.
     /// Returns them by queue, and lists these queues in `batch` as changed.
     fn take_removed(&mut self, batch: &mut Unsynced) -> BTreeMap<Bytes, Vec<TaskId>> {
-        let written = batch.queues.values().map(|it| Amount {
-            items: it.tasks.len(),
-            bytes: it.bytes,
+        let written = batch.queues.values().map(|written| Amount {
+            items: written.tasks.len(),
+            bytes: written.bytes,
         });
         let taken = self.erasures.take(written.sum());
         for queue in taken.keys() {

@@ -29,8 +29,8 @@ impl QueueOwner {
     /// such as sorting after a merge.
     pub(in crate::queues) fn is_settled(&self, context: &Context) -> bool {
         let mut queues = self.queues.all().iter();
-        queues.all(|(name, it)| {
-            it.store().len() == 0 || context.owns(name) && !it.has_chores(context)
+        queues.all(|(name, owned)| {
+            owned.store().len() == 0 || context.owns(name) && !owned.has_chores(context)
         })
     }
 

@@ -161,8 +161,8 @@ impl QueueOwner {
         queue: &Bytes,
         ids: Vec<FinishedIds>,
     ) {
-        self.merge(context, queue, |context, it| {
-            it.merge(context, Piece::of_finished(ids), Source::Paced)
+        self.merge(context, queue, |context, owned| {
+            owned.merge(context, Piece::of_finished(ids), Source::Paced)
         });
     }
 

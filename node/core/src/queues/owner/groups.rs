@@ -96,8 +96,8 @@ impl Groups {
     pub(super) fn note_durable(&mut self, queues: &Registry, is_durable: impl Fn(&[u8]) -> bool) {
         let groups = queues.all().range(Bytes::from_static(GROUP)..);
         let groups = groups.take_while(|it| it.0.starts_with(GROUP));
-        let durable = groups.filter(|(name, it)| {
-            !it.activity().has_acks() && it.workers().is_empty() && is_durable(name)
+        let durable = groups.filter(|(name, owned)| {
+            !owned.activity().has_acks() && owned.workers().is_empty() && is_durable(name)
         });
         self.durable = durable.map(|it| it.0.clone()).collect();
     }
@@ -159,9 +159,9 @@ impl Groups {
         }
 
         let backlogs = queues.active().filter(|it| it.store().open().items > 0);
-        let is_claimed = |it: &OwnedQueue| {
-            it.is_paused() && attended_siblings(queues, it.name()).next().is_some()
-                || !self.awaited_heirs(context, queues, it, true).is_empty()
+        let is_claimed = |owned: &OwnedQueue| {
+            owned.is_paused() && attended_siblings(queues, owned.name()).next().is_some()
+                || !self.awaited_heirs(context, queues, owned, true).is_empty()
         };
         let oldest = backlogs
             .filter(|it| is_abandoned(it) && !is_claimed(it))
@@ -237,9 +237,9 @@ impl Groups {
         needs_room: bool,
     ) -> Vec<&'a [u8]> {
         let absence = |it: &OwnedQueue| it.activity().unattended_for(context.awake_time());
-        let is_over = |it: &OwnedQueue| match needs_room {
-            true => self.is_abandoned(context, it),
-            false => self.has_ended(context, it),
+        let is_over = |owned: &OwnedQueue| match needs_room {
+            true => self.is_abandoned(context, owned),
+            false => self.has_ended(context, owned),
         };
         siblings(queues, owned.name())
             .filter(|it| it.workers().is_empty() && absence(it) < absence(owned) && !is_over(it))

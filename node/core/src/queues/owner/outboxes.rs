@@ -23,9 +23,9 @@ impl QueueOwner {
     }
 
     pub(in crate::queues) fn usage_of(&self, context: &Context, queue: &Bytes) -> f64 {
-        self.queues.get(queue).map_or(0.0, |it| {
+        self.queues.get(queue).map_or(0.0, |owned| {
             let capacity = self.admission.capacity_of(context, &self.queues, queue);
-            capacity.usage(it.store())
+            capacity.usage(owned.store())
         })
     }
 

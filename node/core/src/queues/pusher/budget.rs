@@ -92,10 +92,10 @@ impl Budget {
     /// socket. For a restricted client, [`Self::has_share`] must be true as well.
     pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
         let pusher = self.pushers.get(&client);
-        pusher.is_none_or(|it| {
+        pusher.is_none_or(|pusher| {
             // Only its next push shows whether the client pushes to one of the stuck queues.
-            let may_try = self.is_stuck() && it.takes_errors && it.used.is_empty();
-            may_try || !it.used.is_full(limits) && it.used.fits(self.usage(limits))
+            let may_try = self.is_stuck() && pusher.takes_errors && pusher.used.is_empty();
+            may_try || !pusher.used.is_full(limits) && pusher.used.fits(self.usage(limits))
         })
     }
 

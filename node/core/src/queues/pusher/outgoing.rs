@@ -180,13 +180,16 @@ impl Outgoing {
         if std::mem::replace(&mut self.is_full, true) {
             return Vec::new();
         }
-        let receipts = self.tasks.iter_mut().filter_map(|it| match &mut it.source {
-            Source::Publisher {
-                receipt,
-                is_patient: false,
-            } => receipt.take(),
-            _ => None,
-        });
+        let receipts = self
+            .tasks
+            .iter_mut()
+            .filter_map(|push| match &mut push.source {
+                Source::Publisher {
+                    receipt,
+                    is_patient: false,
+                } => receipt.take(),
+                _ => None,
+            });
         receipts.collect()
     }
 
@@ -209,17 +212,17 @@ impl Outgoing {
     /// task that is not from an edge. A task from an edge keeps the edge's id, so its local number
     /// is never finished, and would leave a gap in the queue's finished ids.
     pub(super) fn newest_own(&self) -> Option<u64> {
-        self.tasks.back().map(|it| {
-            it.previous_at_edge()
-                .map_or(it.task.number, |_| it.previous)
+        self.tasks.back().map(|push| {
+            push.previous_at_edge()
+                .map_or(push.task.number, |_| push.previous)
         })
     }
 
     /// The sequence number of the newest uncommitted task whose client does not wait for an ack.
     pub(super) fn newest_without_ack(&self) -> Option<u64> {
-        let is_plain = |it: &&Push| {
+        let is_plain = |push: &&Push| {
             matches!(
-                it.source,
+                push.source,
                 Source::Pusher(_) | Source::Publisher { receipt: None, .. }
             )
         };

@@ -106,8 +106,8 @@ impl Pushes {
 
     /// Resends the uncommitted tasks of each queue that has a new owner.
     pub(in crate::queues) fn handle_topology(&mut self, context: &mut Context) {
-        self.resend(context, |context, queue, it| {
-            it.follow_owner(context, queue)
+        self.resend(context, |context, queue, outgoing| {
+            outgoing.follow_owner(context, queue)
         });
     }
 

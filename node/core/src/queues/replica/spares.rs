@@ -200,9 +200,9 @@ impl Spare {
 
     /// The count and size of the tasks that are left in this copy, without dead letters.
     fn open(&self) -> Amount {
-        let dead = |it: &Store| Amount {
-            items: it.dead(),
-            bytes: it.dead_bytes(),
+        let dead = |store: &Store| Amount {
+            items: store.dead(),
+            bytes: store.dead_bytes(),
         };
         self.stores().map(|it| it.amount().less(dead(it))).sum()
     }

@@ -151,8 +151,8 @@ impl Worker {
         let unwritten = self.backlog.unwritten(&self.silent);
         let in_flight = self.in_flight.iter_mut();
         let written = in_flight.filter(|(id, _)| !unwritten.contains(id));
-        let late = written.map(|(_, it)| it).filter(|it| {
-            !it.is_late && !it.is_held && it.queue == *queue && it.late_at(time) <= now
+        let late = written.map(|(_, it)| it).filter(|task| {
+            !task.is_late && !task.is_held && task.queue == *queue && task.late_at(time) <= now
         });
         late.map(|it| it.is_late = true).count() > 0
     }
@@ -302,10 +302,10 @@ impl Worker {
     /// would have ended the run by now, unless the task was deleted or has gone to another worker.
     pub(super) fn is_overdue(&self, context: &Context, task: ReportedTask) -> bool {
         let in_flight = self.in_flight.get(&task.id);
-        in_flight.is_some_and(|it| {
-            let limit = context.rule(&it.queue).jobs.time_limit;
-            let is_over = |limit| context.now >= it.began_at + limit + MIN_PROGRESS_TIMEOUT;
-            it.reported == Some(task.mark) && limit.is_some_and(is_over)
+        in_flight.is_some_and(|running| {
+            let limit = context.rule(&running.queue).jobs.time_limit;
+            let is_over = |limit| context.now >= running.began_at + limit + MIN_PROGRESS_TIMEOUT;
+            running.reported == Some(task.mark) && limit.is_some_and(is_over)
         })
     }
 

@@ -67,9 +67,11 @@ impl Workers {
     pub(in crate::queues) fn is_awaited(&self, client: ClientId) -> bool {
         self.clients
             .get(&client)
-            .is_some_and(|it| match self.stage {
-                Stage::Retiring => it.tasks().any(|(_, queue)| goes_on(client, it, queue)),
-                _ => it.busy() > 0,
+            .is_some_and(|worker| match self.stage {
+                Stage::Retiring => worker
+                    .tasks()
+                    .any(|(_, queue)| goes_on(client, worker, queue)),
+                _ => worker.busy() > 0,
             })
     }
 

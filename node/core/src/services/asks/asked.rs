@@ -168,11 +168,11 @@ impl Asked {
     /// these times have added up to another whole `deadline` of the service.
     pub(super) fn add_vain_time(&mut self, service: &Bytes, time: Time, deadline: Time) -> bool {
         let mut is_whole = false;
-        self.change(service, |it| {
-            it.vain_time += time.min(deadline);
-            is_whole = it.vain_time >= deadline;
+        self.change(service, |asked| {
+            asked.vain_time += time.min(deadline);
+            is_whole = asked.vain_time >= deadline;
             if is_whole {
-                it.vain_time -= deadline;
+                asked.vain_time -= deadline;
             }
         });
         is_whole

@@ -90,11 +90,11 @@ impl Sample {
 
     fn seconds(&self, now: Time) -> impl Iterator<Item = &Second> {
         let mut later = 0;
-        self.0.iter().take_while(move |it| {
-            let age = now.as_secs().saturating_sub(it.at);
+        self.0.iter().take_while(move |sample| {
+            let age = now.as_secs().saturating_sub(sample.at);
             let is_needed = age <= MIN_SAMPLE_PERIOD.as_secs()
                 || later < MIN_REQUESTS && age <= MAX_SAMPLE_PERIOD.as_secs();
-            later += u64::from(it.all);
+            later += u64::from(sample.all);
             is_needed
         })
     }

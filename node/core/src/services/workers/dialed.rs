@@ -53,12 +53,12 @@ impl Dialed {
     /// neither.
     pub(super) fn assign(&mut self, request: &Queued) -> Option<ClientId> {
         let requester = request.caller.map(|it| (request.id.requester, it));
-        let ready = self.connections.iter_mut().filter(|(_, it)| {
-            it.is_usable
-                && match it.state {
+        let ready = self.connections.iter_mut().filter(|(_, connection)| {
+            connection.is_usable
+                && match connection.state {
                     State::Unused => true,
                     State::Busy(_) => false,
-                    State::IdleSince(_) => requester.is_some() && it.requester == requester,
+                    State::IdleSince(_) => requester.is_some() && connection.requester == requester,
                 }
         });
 
@@ -197,8 +197,8 @@ impl Workers {
         if lost.is_some() {
             // Close the worker's idle connections, too. A connection has broken during a request,
             // so the worker has probably exited, and requests sent over the others would be lost.
-            dialed.connections.retain(|client, it| {
-                let stays = matches!(it.state, State::Busy(_));
+            dialed.connections.retain(|client, connection| {
+                let stays = matches!(connection.state, State::Busy(_));
                 context
                     .outputs
                     .extend((!stays).then_some(Output::CloseClient(*client)));

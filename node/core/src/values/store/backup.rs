@@ -71,9 +71,9 @@ impl Store {
     fn add_with_own_ids(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
         // A message that has come back under a later stamp would overtake its successors.
         let mut highest = None;
-        theirs.entries.retain(|it| {
-            highest = highest.max(Some(it.stamp));
-            highest == Some(it.stamp)
+        theirs.entries.retain(|entry| {
+            highest = highest.max(Some(entry.stamp));
+            highest == Some(entry.stamp)
         });
         let first = theirs.entries[0].stamp;
         let last = last_stamp(&theirs);

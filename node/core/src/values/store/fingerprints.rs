@@ -130,8 +130,8 @@ impl History {
     /// The topic's present fingerprint, and then the fingerprint before each stored message.
     fn backwards(&self) -> impl Iterator<Item = Fingerprint> {
         let mut ids = self.ids.iter();
-        std::iter::successors(Some(self.fingerprint), move |it| {
-            Some(it.without(*ids.next()?))
+        std::iter::successors(Some(self.fingerprint), move |fingerprint| {
+            Some(fingerprint.without(*ids.next()?))
         })
     }
 

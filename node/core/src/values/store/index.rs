@@ -182,9 +182,9 @@ impl Index {
             let mut feeds = feeds.iter();
             feeds.any(|feed| rule.prefix.starts_with(&feed.prefix))
         });
-        let deciding = Vec::from_iter(deciding.map(|it| TopicRule {
-            is_feed: it.is_feed,
-            ..TopicRule::new(&it.prefix)
+        let deciding = Vec::from_iter(deciding.map(|rule| TopicRule {
+            is_feed: rule.is_feed,
+            ..TopicRule::new(&rule.prefix)
         }));
 
         if deciding != self.feed_rules.rules() {

@@ -42,13 +42,13 @@ impl Store {
             return Contents::default();
         };
 
-        let keys = self.keys.of(partition).map(|(key, it)| Key {
+        let keys = self.keys.of(partition).map(|(key, known)| Key {
             key,
-            origin: it.id.0,
-            number: it.id.1,
-            stamp: it.stamp,
-            age_ms: age_ms(it.at, now),
-            follows: it.displaced,
+            origin: known.id.0,
+            number: known.id.1,
+            stamp: known.stamp,
+            age_ms: age_ms(known.at, now),
+            follows: known.displaced,
         });
 
         let mut keys: Vec<Key> = keys.collect();
@@ -258,8 +258,11 @@ impl Store {
             resends.extend(noted.resend.map(|later| (later, it.key)));
         }
 
-        let first = |(it, key): (Attempt, u128)| {
-            Some((it.id, (it.displaced, *self.keys.get(partition, key)?)))
+        let first = |(attempt, key): (Attempt, u128)| {
+            Some((
+                attempt.id,
+                (attempt.displaced, *self.keys.get(partition, key)?),
+            ))
         };
         (resends.into_iter().filter_map(first).collect(), is_new)
     }

@@ -68,13 +68,13 @@ impl Store {
 
         let changed = self.index.changed.take();
         let new_keys = self.keys.new.take();
-        let key = |it: KeyRow| Key {
-            key: it.key,
-            origin: Instance(it.rank.1),
-            number: it.rank.2,
-            stamp: it.rank.0,
-            age_ms: clocks.elapsed.saturating_sub(it.at),
-            follows: it.follows,
+        let key = |row: KeyRow| Key {
+            key: row.key,
+            origin: Instance(row.rank.1),
+            number: row.rank.2,
+            stamp: row.rank.0,
+            age_ms: clocks.elapsed.saturating_sub(row.at),
+            follows: row.follows,
         };
 
         // Suspend the expiry of idempotency keys, as after a network partition. Absent nodes may
@@ -125,10 +125,10 @@ fn before(stored: u64, at: Time, now: Time) -> u64 {
 
 impl PartitionCopy {
     pub(super) fn row(&self, clocks: Clocks, now: Time) -> SeenRow {
-        let ids = self.highest(now).into_iter().map(|it| FinishedRow {
-            origin: it.origin.0,
-            used_at: clocks.running.saturating_sub(it.age_ms),
-            ranges: vec![(it.first.get(), it.last.get())],
+        let ids = self.highest(now).into_iter().map(|highest| FinishedRow {
+            origin: highest.origin.0,
+            used_at: clocks.running.saturating_sub(highest.age_ms),
+            ranges: vec![(highest.first.get(), highest.last.get())],
         });
         SeenRow {
             ids: ids.collect(),
@@ -168,11 +168,11 @@ pub(super) fn topic_rows(
     let new = topic.all().rev().take_while(|it| Some(it.stamp) > written);
     // Give each row the fingerprint up to its own message, because a batch can end after any row.
     let mut rest = topic.fingerprint;
-    let mut entries = Vec::from_iter(new.map(|it| {
-        let mut row = row(Some(it.message.to_bytes()));
+    let mut entries = Vec::from_iter(new.map(|entry| {
+        let mut row = row(Some(entry.message.to_bytes()));
         row.fingerprint = rest;
-        rest = rest.without(it.id());
-        (rank(it), row)
+        rest = rest.without(entry.id());
+        (rank(entry), row)
     }));
     entries.reverse();
     let stay_from = written.map(|_| rank(first));
@@ -186,8 +186,9 @@ pub(in crate::values) fn topic_entries(
     clocks: Clocks,
 ) -> TopicEntries {
     let last = rows.entries.last().map(|it| &it.1);
-    let is_live = last.is_some_and(|it| {
-        it.message
+    let is_live = last.is_some_and(|entry| {
+        entry
+            .message
             .as_ref()
             .is_some_and(|it| !topic::is_deletion(it))
     });
@@ -226,11 +227,11 @@ fn contents(rows: PartitionRows, clocks: Clocks) -> Contents {
         parts(topic_entries(&name, rows, clocks), hidden)
     });
     let seen = rows.seen.unwrap_or_default();
-    let highest = seen.ids.iter().filter_map(|it| {
-        let age_ms = clocks.running.saturating_sub(it.used_at);
+    let highest = seen.ids.iter().filter_map(|row| {
+        let age_ms = clocks.running.saturating_sub(row.used_at);
         Some(FinishedIds::highest(
-            Instance(it.origin),
-            MessageSeq::new(it.ranges.last()?.1),
+            Instance(row.origin),
+            MessageSeq::new(row.ranges.last()?.1),
             age_ms,
         ))
     });

@@ -311,11 +311,11 @@ impl Pass {
         let waiting = self.take_waiting(context, partition);
         let all = || topics.iter().flat_map(PageTopics::iter);
         let mut is_current = self.is_calm
-            && all().all(|it| {
+            && all().all(|topic| {
                 let latest = &context.refresh.latest;
-                it.is_known(latest)
-                    || self.counts(latest, &it)
-                    || it.subscribers(context, it.last()).is_empty()
+                topic.is_known(latest)
+                    || self.counts(latest, &topic)
+                    || topic.subscribers(context, topic.last()).is_empty()
             });
         for topic in all() {
             let mut clients = waiting.clone();

@@ -139,8 +139,8 @@ impl Arrival {
         invariant("only the owner acks a piece, and after its sync", || {
             context.owns(queue) && acked <= context.synced()
         });
-        let is_due = |it: &UnackedPiece, context: &Context| {
-            it.change <= acked && (!is_alone || context.mesh.may_ack_alone(it.from))
+        let is_due = |unacked: &UnackedPiece, context: &Context| {
+            unacked.change <= acked && (!is_alone || context.mesh.may_ack_alone(unacked.from))
         };
         while self.unacked.front().is_some_and(|it| is_due(it, context))
             && let Some(UnackedPiece { from, seq, .. }) = self.unacked.pop_front()

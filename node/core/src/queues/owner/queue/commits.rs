@@ -153,9 +153,9 @@ impl Commits {
             .iter()
             .filter(|(_, it)| it.confirmed < it.received);
         let cut_off = origins.filter(|(node, _)| context.mesh.is_cut_off_from(**node));
-        cut_off.map(|(node, it)| IdRange {
+        cut_off.map(|(node, progress)| IdRange {
             origin: node.0,
-            first: it.confirmed + 1,
+            first: progress.confirmed + 1,
             last: u64::MAX,
         })
     }
@@ -313,11 +313,11 @@ impl Commits {
         // wait. They overtake the tasks of other nodes, which go on waiting for room.
         for (node, origin) in origins.iter().filter(|(_, it)| it.committed < it.last) {
             let mut is_open = true;
-            unacked.retain(|it| {
-                if it.pushed.origin != node.0 {
+            unacked.retain(|piece| {
+                if piece.pushed.origin != node.0 {
                     return true;
                 }
-                is_open = is_open && it.pushed.number <= origin.last && try_commit(it, true);
+                is_open = is_open && piece.pushed.number <= origin.last && try_commit(piece, true);
                 !is_open
             });
         }

@@ -276,8 +276,9 @@ impl Outage {
             return;
         }
 
-        let is_recent = |it: &Episode| {
-            it.recovered_at
+        let is_recent = |episode: &Episode| {
+            episode
+                .recovered_at
                 .is_none_or(|at| now < at + OUTAGE_RELAPSE_WITHIN)
         };
         let last = self.episode.filter(is_recent);

@@ -134,14 +134,16 @@ fn restart_time(context: &Context, copy: &mut ReplicatedCopy, id: TaskId, worker
 /// Whether a task may be assigned to a worker that claims to be running it. The task must have been
 /// delivered before, and must not be assigned to another worker or reserved for one.
 fn is_free_for(store: &Store, task: ReportedTask, worker_id: WorkerId) -> bool {
-    store.get(task.id).is_some_and(|it| match it.state() {
-        State::Given(Some(by), _) => by == worker_id,
-        State::Given(None, _) | State::Reserved(..) => {
-            store.notes().of(task.id).progress == Some(task.mark)
-        }
-        State::Ready => it.attempt.is_any(),
-        State::Uncommitted | State::Delayed(_) | State::Later(_) | State::Dead => false,
-    })
+    store
+        .get(task.id)
+        .is_some_and(|stored| match stored.state() {
+            State::Given(Some(by), _) => by == worker_id,
+            State::Given(None, _) | State::Reserved(..) => {
+                store.notes().of(task.id).progress == Some(task.mark)
+            }
+            State::Ready => stored.attempt.is_any(),
+            State::Uncommitted | State::Delayed(_) | State::Later(_) | State::Dead => false,
+        })
 }
 
 /// The new state for a task whose worker has disappeared: reserved, so that the worker can

@@ -281,8 +281,8 @@ impl Transfer {
             self.progress_at = now;
         }
 
-        let is_waiting = self.unacked.values().next().is_some_and(|it| {
-            now >= it.permit.sent_at().max(self.asked_at) + HANDOFF_ASK_FINISHED_EVERY
+        let is_waiting = self.unacked.values().next().is_some_and(|unacked| {
+            now >= unacked.permit.sent_at().max(self.asked_at) + HANDOFF_ASK_FINISHED_EVERY
         });
         let lacks_room = now >= self.announced_at + HANDOFF_ANNOUNCE_EVERY
             && self.would_fill_disk(context, copy);

@@ -90,9 +90,9 @@ impl Isolation {
         tasks: &mut Tasks,
     ) -> Option<(Carried, Instance)> {
         let now = context.now;
-        let is_running = |it: &InFlight, wait: Time| {
-            let late_at = it.late_at(context.rule(&it.queue).time);
-            it.times > 0 && now < late_at.min(it.given_at + wait)
+        let is_running = |task: &InFlight, wait: Time| {
+            let late_at = task.late_at(context.rule(&task.queue).time);
+            task.times > 0 && now < late_at.min(task.given_at + wait)
         };
         self.suspect.take_if(|(id, wait)| {
             let suspect = tasks.get(id);
