@@ -84,7 +84,7 @@ use crate::zmtp::CloseReason;
 use crate::zmtp::curve::budget::SealedBudget;
 use crate::zmtp::intake::Arena;
 
-/// The core has the ids after this one.
+/// The highest id that a client can get. The ids above it are reserved for the core.
 const LAST_CLIENT: u32 = ClientId::INTERNAL.0 - 1;
 
 /// How many stages of trace messages are remembered.
@@ -93,12 +93,12 @@ const HOPS: usize = 1024;
 /// How often the log repeats the same reason for closed connections.
 const LOG_AGAIN: Time = Time::from_secs(10);
 
-/// How many HTTP connections are accepted beyond `max-connections`, so that a full node can be
-/// observed, and how many connections may wait for this.
+/// `HTTP_PERMITS` HTTP connections are accepted beyond `max-connections`, so that a full node can
+/// still be observed. Up to `MOST_EXCESS` connections may wait to show whether they are HTTP.
 pub const HTTP_PERMITS: usize = 64;
 const MOST_EXCESS: usize = 512;
 
-/// Shared state of the core and the task of a connection.
+/// The state that the driver shares with the task of one connection.
 #[derive(Debug, Default)]
 pub struct Handle {
     pub(crate) wake: Notify,
@@ -125,16 +125,16 @@ pub struct Handle {
 /// The phase of a node's life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// It learns the members and their subscriptions.
+    /// The node learns the members and their subscriptions.
     Joining,
-    /// It accepts clients and messages.
+    /// The node accepts clients and messages.
     Ready,
-    /// It hands over its messages, and disconnects its clients last.
+    /// The node hands over its messages, and disconnects its clients last.
     Leaving,
 }
 
 impl Phase {
-    /// Its name in the HTTP API.
+    /// The name of the phase in the HTTP API.
     pub fn name(self) -> &'static str {
         match self {
             Self::Joining => "joining",
@@ -144,14 +144,14 @@ impl Phase {
     }
 }
 
-/// This process.
+/// The identity of this node's process.
 #[derive(Clone, Debug)]
 pub struct Me {
     pub instance: Instance,
     pub id: [u8; 16],
     pub name: String,
     pub cluster: String,
-    /// The host that it advertises.
+    /// The host that this node advertises.
     pub host: String,
 }
 
@@ -163,7 +163,7 @@ pub struct Driver {
     pub(crate) events: Events,
     pub gossip: GossipCommands,
     pub guards: Guards,
-    /// Names the peers in the log.
+    /// The latest membership, from which the log gets the names of peers.
     pub(crate) membership: RefCell<Arc<Membership>>,
     /// Passes on HTTP connections from the client address.
     pub(crate) http: HttpSender,
@@ -184,7 +184,7 @@ pub struct Driver {
     pub edge_warn_after: Cell<Time>,
     /// Permits for connections on the client address, whatever their protocol.
     pub(crate) permits: Arc<Semaphore>,
-    /// Permits for HTTP connections when there are no `permits`.
+    /// Reserved permits, for HTTP connections that arrive while all `permits` are in use.
     pub(crate) http_permits: Arc<Semaphore>,
     idle_connections: Arc<permits::IdleConnections>,
     /// Connections on the client address without a finished handshake.
@@ -194,7 +194,8 @@ pub struct Driver {
     draining: DrainState,
     pub compression: Cell<LinkCompression>,
     pub drained: Arc<Notify>,
-    /// It is dropped before the core, which takes long to free a large backlog.
+    /// Declared before `core` so that it is dropped first: the core takes long to free a large
+    /// backlog.
     storage: Option<Storage>,
     core: RefCell<Core>,
     life: RefCell<Life>,
@@ -203,28 +204,29 @@ pub struct Driver {
     /// The connections that this node relays now, and the bytes that it has relayed.
     pub relaying: Cell<usize>,
     pub relayed_bytes: Cell<u64>,
-    /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
+    /// The deadline that the timer task waits for. `due` wakes that task if an earlier deadline
+    /// appears.
     alarm: Cell<Time>,
     pub(crate) due: Notify,
     /// See [`Driver::ring_second`].
     pub(crate) second: Notify,
     /// When each reason for a closed connection was last logged.
     logged_at: RefCell<HashMap<&'static str, Time>>,
-    /// When a refused client at this address was last logged for this reason.
+    /// When a refused client was last logged, by address and reason.
     refused: RefCell<HashMap<(IpAddr, CloseReason), Time>>,
     /// The last stages of trace messages at this node, and when they were reached.
     hops: RefCell<VecDeque<(u64, Hop, SystemTime)>>,
     links: RefCell<HashMap<(Instance, Side), Rc<Handle>>>,
-    /// The value of [`uptime`] when the hub was created.
+    /// The value of [`uptime`] when the driver was created.
     start: Time,
     last_client: Cell<ClientId>,
-    /// Held by the one closed connection whose subscriptions end in this turn.
+    /// Lets only one closed connection cancel its subscriptions in each turn of the event loop.
     unsubscribing: Mutex<()>,
-    /// How often the task of a client was woken.
+    /// Counts the wake-ups of all clients' tasks.
     pub(crate) woken_clients: Cell<u64>,
 }
 
-/// Handles to other parts of the node that the hub needs.
+/// The handles to other parts of the node that the driver needs.
 pub struct Handles {
     pub me: Me,
     pub metrics: Metrics,
@@ -302,7 +304,7 @@ impl Driver {
         uptime().saturating_sub(self.start)
     }
 
-    /// Gives the core inputs, and then acts on its outputs.
+    /// Lets `input` pass inputs to the core, and then acts on the core's outputs.
     pub fn input<T>(&self, input: impl FnOnce(&mut Core, Time) -> T) -> T {
         self.step(type_name_of_val(&input), input)
     }
@@ -326,7 +328,8 @@ impl Driver {
         self.step(steps::kind_of(&input), |core, now| core.handle(input, now));
     }
 
-    /// The core's next deadline. `due` is notified if an earlier one appears before that.
+    /// The next deadline of the core or of the node's `Life`. `due` is notified if the core gets an
+    /// earlier deadline in the meantime.
     pub(crate) fn next_alarm(&self) -> Time {
         let next = self.life.borrow().next_deadline();
         let next = self.read(Core::next_deadline).min(next);
@@ -345,8 +348,9 @@ impl Driver {
         query(&self.core.borrow())
     }
 
-    /// The core's counters. Messages that sessions have taken count as waiting until they are
-    /// written, and as delivered only then, so that this number never decreases.
+    /// The core's counters. Messages that sessions have taken from the core count as queued until
+    /// they are written. Only then do they count as delivered, so the delivered count never
+    /// decreases.
     pub fn stats(&self) -> Stats {
         let mut stats = self.read(|core| core.router().stats());
         for client in self.clients.borrow().values() {
@@ -359,8 +363,8 @@ impl Driver {
         stats
     }
 
-    /// Whether a reason was not logged for a while. A refused client returns ten times a second;
-    /// the counters include each time.
+    /// Rate-limits the log: returns `true` if this reason has not been logged for a while. A
+    /// refused client reconnects ten times a second, and the metrics still count every attempt.
     pub fn should_log(&self, reason: &'static str) -> bool {
         let now = self.now();
         let mut logged_at = self.logged_at.borrow_mut();
@@ -406,8 +410,8 @@ impl Driver {
     }
 }
 
-/// The next id that no client has. Ids start again at 1 after [`LAST_CLIENT`], when clients that
-/// connected long ago may still be there.
+/// The next id that no client has. Ids wrap around to 1 after [`LAST_CLIENT`], and clients that
+/// connected long ago may then still hold theirs.
 fn unused_after<T>(ClientId(mut id): ClientId, clients: &BTreeMap<ClientId, T>) -> ClientId {
     loop {
         id = id % LAST_CLIENT + 1;

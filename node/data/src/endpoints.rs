@@ -1,5 +1,5 @@
-//! Runs the node's endpoints: one task for each, which binds or connects, until the settings no
-//! longer have it.
+//! Runs the node's endpoints. Each endpoint has a task that binds or connects until the endpoint is
+//! removed from the settings.
 
 mod bind;
 mod connect;
@@ -33,7 +33,7 @@ const LAST_PAUSE: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
     pub endpoint: Endpoint,
-    /// It is a `rep-port` or `pull-port`.
+    /// Whether the endpoint is a `rep-port` or `pull-port`.
     pub is_short_form: bool,
 }
 
@@ -45,10 +45,10 @@ struct Running {
     ended: Ended,
 }
 
-/// Is closed when the task of an endpoint has ended.
+/// A channel that closes when the task of an endpoint has ended.
 type Ended = watch::Receiver<()>;
 
-/// All endpoints in the settings, including the short forms.
+/// All endpoints in the settings, including the short forms `rep-port` and `pull-port`.
 pub fn wanted(config: &NodeConfig) -> Vec<Wanted> {
     let long = config.endpoints.iter().cloned().map(|it| (it, false));
     let all = long.chain(config.worker_ports().map(|it| (it, true)));
@@ -59,7 +59,8 @@ pub fn wanted(config: &NodeConfig) -> Vec<Wanted> {
     wanted.collect()
 }
 
-/// Keeps the endpoints as the settings want them. `bound` has the listeners of the first ones.
+/// Starts and removes endpoints as the settings change. `bound` holds the listeners that are
+/// already bound for the initial endpoints.
 pub(crate) async fn follow(
     driver: Rc<Driver>,
     mut settings: watch::Receiver<Vec<Wanted>>,
@@ -94,7 +95,7 @@ pub(crate) async fn follow(
 }
 
 impl Running {
-    /// Starts it when the `former` endpoints with its address have ended.
+    /// Starts the endpoint once the `former` endpoints with the same address have ended.
     fn start(
         driver: &Rc<Driver>,
         wanted: Wanted,
@@ -112,7 +113,7 @@ impl Running {
         let shared = Rc::clone(&state);
         spawn_local(async move {
             for mut former in former {
-                // Nothing is ever sent.
+                // Nothing is ever sent on this channel, so the wait ends only when it closes.
                 let _ = former.changed().await;
             }
             match shared.config.role {
@@ -132,7 +133,7 @@ impl Running {
         self.state.config == wanted.endpoint && self.state.is_short_form == wanted.is_short_form
     }
 
-    /// Begins to close it. Its task ends when it no longer binds or connects.
+    /// Begins to close the endpoint. Its task ends once it has stopped listening or connecting.
     fn remove(self, driver: &Rc<Driver>) -> (EndpointAddress, Ended) {
         let Self { state, stop, ended } = self;
         tracing::info!(endpoint = %state.config, "endpoint removed");

@@ -1,5 +1,6 @@
-//! Translates between the mesh and a program at an endpoint. It adds or removes the frame that the
-//! program does not know, and lets only the endpoint's prefixes cross.
+//! Translates between the mesh and a program at an endpoint. The adapter adds or removes the first
+//! frame, with the topic or queue name that the program does not know. It also lets only topics
+//! under the endpoint's prefixes pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,36 +13,37 @@ use crate::driver::FormerPrefixes;
 use crate::settings::{Endpoint, SocketType};
 use crate::zmtp::frames::{Item, Span, WIDEST, frames, item_at, put_header};
 
-/// Shorter messages are copied together, so that one write has fewer slices.
+/// Messages below this size are copied into one buffer, so that a write has fewer slices.
 const COPIED_BYTES: usize = 4 << 10;
 
-/// The prefixes of one program may have this many bytes together.
+/// The limit for the total size of one program's subscriptions.
 const MOST_PREFIX_BYTES: usize = 16 << 20;
 
-/// For the messages of a publisher or pusher.
+/// Translates the messages that a publisher or pusher sends into the mesh.
 #[derive(Debug)]
 pub(super) struct Import {
-    /// The frame to add, with its header, and the length of its body.
+    /// The frame to put before each message, including its header, and the length of its body.
     first: Option<(Vec<u8>, usize)>,
     prefixes: Vec<String>,
 }
 
-/// For the subscriptions of a subscriber, and the messages to it.
+/// Translates the subscriptions of a subscriber, and the messages that the mesh sends to it.
 #[derive(Debug)]
 pub(super) struct Export {
     topic: Option<Vec<u8>>,
     allowed: Vec<Vec<u8>>,
-    /// The program's subscriptions, and their bytes.
+    /// The program's subscriptions, and their total size.
     asked: BTreeSet<Vec<u8>>,
     asked_bytes: usize,
-    /// Their allowed parts, each with the number of subscriptions that include it.
+    /// The allowed parts of the program's subscriptions, each with the number of subscriptions that
+    /// include it.
     active: BTreeMap<Vec<u8>, u32>,
     longest: usize,
     former: FormerPrefixes,
 }
 
 impl Import {
-    /// `None` if the program's messages pass as they are.
+    /// Returns `None` if the program's messages need no translation.
     pub(super) fn of(endpoint: &Endpoint) -> Option<Self> {
         let sends = matches!(endpoint.pattern()?, SocketType::Pub | SocketType::Push);
         let first = endpoint.name().map(|name| {
@@ -91,7 +93,7 @@ impl Import {
 }
 
 impl Export {
-    /// `None` if the program's subscriptions and messages pass as they are.
+    /// Returns `None` if the program's subscriptions and messages need no translation.
     pub(super) fn of(endpoint: &Endpoint) -> Option<Self> {
         let changes = endpoint.topic.is_some() || !endpoint.prefixes.is_empty();
         let allowed = endpoint.program_prefixes().into_iter();
@@ -110,13 +112,14 @@ impl Export {
         Self { former, ..self }
     }
 
-    /// The prefixes for the next connection. A program that `is_starting` has given none up.
+    /// Returns the prefixes to remember for the next connection. If the program `is_starting`, it
+    /// may not have renewed all its former prefixes yet, so they are remembered too.
     pub(super) fn end(self, is_starting: bool) -> FormerPrefixes {
         self.former
             .after_run(self.active.into_keys().collect(), is_starting)
     }
 
-    /// The program subscribes. Returns the new subscriptions in the mesh.
+    /// Adds a subscription of the program. Returns the subscriptions to add in the mesh.
     pub(super) fn subscribe(
         &mut self,
         prefix: &[u8],
@@ -143,7 +146,7 @@ impl Export {
         Ok(self.in_mesh(new, was_empty))
     }
 
-    /// The program unsubscribes. Returns the subscriptions that end in the mesh.
+    /// Removes a subscription of the program. Returns the subscriptions to cancel in the mesh.
     pub(super) fn unsubscribe(&mut self, prefix: &[u8]) -> Vec<Vec<u8>> {
         if !self.asked.remove(prefix) {
             return Vec::new();
@@ -160,7 +163,8 @@ impl Export {
         self.in_mesh(gone, false)
     }
 
-    /// With a topic, the mesh has one subscription for as long as the program has any.
+    /// Returns the subscriptions that change in the mesh. If the endpoint has a topic, the mesh has
+    /// a single subscription to that topic for as long as the program has any.
     fn in_mesh(&self, changed: Vec<Vec<u8>>, was_empty: bool) -> Vec<Vec<u8>> {
         match &self.topic {
             Some(topic) if was_empty != self.active.is_empty() => vec![topic.clone()],
@@ -169,7 +173,7 @@ impl Export {
         }
     }
 
-    /// The allowed parts of a subscription.
+    /// The parts of a subscription that lie within the endpoint's prefixes.
     fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
         if self.allowed.iter().any(|it| asked.starts_with(it)) {
             return vec![asked.into()];

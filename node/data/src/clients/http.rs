@@ -1,5 +1,5 @@
-//! Passes HTTP connections to the control thread once their request has arrived. So connections
-//! that send nothing take none of its slots, and health probes need no slot at all.
+//! Passes HTTP connections to the control thread once their request has arrived. So a connection
+//! that sends nothing takes none of that thread's slots, and health probes need no slot at all.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use tokio::sync::mpsc::error::TrySendError;
 use crate::driver::{Driver, HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpPermit};
 use crate::zmtp::CloseReason;
 
-/// The longest pause between two looks at an incomplete header. A socket with unread bytes stays
-/// readable, so it cannot report more.
+/// The longest pause between two peeks at an incomplete header. Polling is necessary because a
+/// socket with unread bytes stays readable, and so cannot signal that more have arrived.
 const LAST_PAUSE: Duration = Duration::from_millis(250);
 
 /// What an HTTP connection asks for first.
@@ -48,7 +48,8 @@ async fn peek(stream: &TcpStream) -> Result<Option<Purpose>, CloseReason> {
     Ok(purpose_of(&header[..count]).or(is_over.then_some(Purpose::Other)))
 }
 
-/// `None` if the header is incomplete. The server refuses invalid ones.
+/// Returns `None` if the header is incomplete. An invalid header counts as `Other`, and the HTTP
+/// server refuses it.
 fn purpose_of(header: &[u8]) -> Option<Purpose> {
     let lines = header.split_inclusive(|byte| *byte == b'\n');
     let mut lines = lines.filter_map(|line| line.strip_suffix(b"\n").map(<[u8]>::trim_ascii_end));
@@ -66,7 +67,8 @@ fn is_probe(target: &[u8]) -> bool {
     matches!(path, Some(b"/livez" | b"/readyz"))
 }
 
-/// Hands a connection over. Without a permit, it gets one of those that are reserved for HTTP.
+/// Hands a connection to the control thread. If the connection has no permit, it gets one of the
+/// permits that are reserved for HTTP.
 pub(super) fn hand_over(
     driver: &Driver,
     stream: TcpStream,

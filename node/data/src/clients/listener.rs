@@ -36,7 +36,7 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// down.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// The property in the READY commands of an uplink.
+/// The property of a READY command that marks the connection as an uplink.
 pub(crate) const UPLINK: &str = "X-Uplink";
 
 const NO_HUB: &str = "this node is part of an edge, and accepts no uplinks: connect to its hub";
@@ -54,13 +54,13 @@ pub(crate) struct Shaken {
     pub(crate) cipher: Option<Cipher>,
     pub(crate) remote: Remote,
     pub(crate) kind: ClientKind,
-    /// Whether its socket drops messages if the node does not read it.
+    /// Whether the client's socket drops messages while the node does not read from it.
     pub(crate) is_lossy: bool,
     /// The handshake property with which an endpoint of another mesh describes itself.
     pub(crate) told: Option<Vec<u8>>,
-    /// Set if it uses HTTP or WebSocket, with its permissions.
+    /// Set if the client uses HTTP or WebSocket. Includes the client's permissions.
     pub(crate) web: Option<(WebInfo, Option<Arc<ClientRule>>)>,
-    /// Asks the endpoint that has dialed it for a further connection.
+    /// Asks the endpoint that has dialed this connection to open another connection.
     pub(crate) successor: Option<oneshot::Sender<()>>,
 }
 
@@ -92,7 +92,7 @@ pub(crate) async fn serve_dialed(driver: &Driver, shaken: Shaken) -> CloseReason
     reason
 }
 
-/// Serves a connection. Without a permit, it can only be HTTP.
+/// Serves a new connection. If the connection has no permit, only HTTP is served.
 async fn serve(
     driver: &Driver,
     stream: Stream,
@@ -138,6 +138,7 @@ pub(super) async fn serve_zmtp(
     let shaken = shaken.await?;
     let remote = &shaken.remote;
     let key = shaken.remote.key.as_ref();
+
     // The settings may have changed during the handshake.
     if endpoint.is_some_and(|it| it.is_removed.get()) {
         return Err(CloseReason::Leaving);
@@ -152,15 +153,17 @@ pub(super) async fn serve_zmtp(
     if let Some((right, name)) = denied_work(driver, key, endpoint, &shaken.kind) {
         note_refusal(driver, endpoint, peer, right.denial(name));
         note_denied_work(driver, peer, rule.as_deref(), right, name);
-        // It reconnects at once.
+        // Without a pause, the client would reconnect at once.
         tokio::time::sleep(REFUSED_PAUSE).await;
         return Err(CloseReason::Denied);
     }
+
     let _crossing = shaken.told.as_ref().map(|it| Crossing::mirror(driver, it));
     Err(session::run(driver, shaken).await)
 }
 
-/// Waits until the node has joined. Fails in the last step of its drain.
+/// Waits until the node has joined the mesh. Fails if a drain has got so far that the node accepts
+/// no more clients.
 pub(super) async fn await_ready(driver: &Driver) -> Result<(), CloseReason> {
     let mut phase = driver.phase.clone();
     match phase.wait_for(|phase| *phase != Phase::Joining).await {
@@ -242,10 +245,11 @@ async fn shake_hands(
         policy.keys = std::slice::from_ref(key);
         policy.plain = false;
     }
-
-    // A WebSocket has passed no check of HTTP, and its address is usually that of an ingress.
+    // A WebSocket must use CURVE: it has passed no HTTP authentication, and its address is usually
+    // that of an ingress.
     let is_websocket = transport.is_websocket();
     policy.plain &= !is_websocket;
+
     let shaken = async {
         let mut stream = transport.as_io()?;
         let pending = Pending::receive(&mut stream, &policy).await?;
@@ -263,16 +267,18 @@ async fn shake_hands(
             return Err(HandshakeError::Denied(reason));
         }
 
-        // `zmesh pub` names its topic. It waits for the node, like an XPUB socket.
+        // `zmesh pub` names its topic in the handshake. Like an XPUB socket, it waits for the node
+        // instead of dropping messages.
         let waits = pending.property(TOPIC).is_some();
         let told = pending.property(ENDPOINT);
         let (mut remote, cipher, kind) = answer(driver, pending, &mut stream, endpoint).await?;
         if let Some(stream) = transport.stream().filter(|_| kind == ClientKind::Uplink) {
-            // It has pings of its own, whose rate the edge chooses.
+            // An uplink needs no TCP keepalive. It has its own pings, at a rate that the edge
+            // chooses.
             let _ = stream.socket().set_keepalive(false);
         }
 
-        // Such a connection outlasts a change of the mesh's keys.
+        // A connection that uses the endpoint's own key stays open when the mesh's keys change.
         remote.server_key.take_if(|_| own_key.is_some());
         guard.note_use(remote.server_key.as_ref());
         Ok(Shaken {
@@ -297,8 +303,9 @@ async fn shake_hands(
     Err(refuse(driver, peer, endpoint, error).await)
 }
 
-/// Keeps out the sockets that a drain has sent away. A client gets no answer to its handshake, so
-/// that its messages stay in its own queue: it would take a close for a wrong key.
+/// Keeps out the sockets that a drain has disconnected. A client gets no answer to its handshake,
+/// so that its messages stay in its own queue. If the node closed the connection right away, the
+/// client would assume that its key is wrong.
 async fn pass_drain(
     driver: &Driver,
     pending: Pending,
@@ -364,7 +371,8 @@ async fn answer(
     ];
     let identity = match pending.property(ENDPOINT) {
         Some(_) => &identity[..],
-        // libzmq cannot ask, and shows in no other way which node a message is from.
+        // An XSUB socket always gets the instance. libzmq cannot ask for it, and has no other way
+        // to show which node a message is from.
         None if pending
             .property("Socket-Type")
             .is_some_and(|it| it == b"XSUB") =>
@@ -404,7 +412,8 @@ async fn answer(
     Ok((remote, cipher, kind))
 }
 
-/// The topic or queue in a client's READY command, if it has no permission for it.
+/// The topic or queue that a client names in its READY command, if the client has no permission for
+/// it.
 fn denied(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
     let sends = [(Right::Publish, TOPIC), (Right::Push, QUEUE)];
     let mut named_rights = sends
@@ -433,7 +442,7 @@ fn log_refused(driver: &Driver, peer: Peer, error: &HandshakeError, remedy: &str
     }
 }
 
-/// The service or queue of a REP, ROUTER or PULL socket, if it has no permission for it.
+/// The service or queue of a REP, ROUTER or PULL socket, if the client has no permission for it.
 pub(crate) fn denied_work<'a>(
     driver: &Driver,
     key: Option<&PublicKey>,
@@ -448,7 +457,7 @@ pub(crate) fn denied_work<'a>(
     (!rule.allows(right, name)).then_some((right, name))
 }
 
-/// The service or queue of such a socket, and the right that it needs.
+/// The service or queue of a REP, ROUTER or PULL socket, and the permission that the socket needs.
 pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
     match kind {
         ClientKind::Rep(service)
@@ -459,7 +468,8 @@ pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
     }
 }
 
-/// Counts and logs the refusal of such a socket, which cannot receive an error.
+/// Counts and logs the refusal of a REP, ROUTER or PULL socket. These sockets cannot receive an
+/// error.
 pub(super) fn note_denied_work(
     driver: &Driver,
     peer: Peer,

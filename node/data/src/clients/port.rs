@@ -1,7 +1,8 @@
 //! Closes the client port for the last steps of a drain.
 //!
-//! Some ZeroMQ libraries reconnect at once, and crash if the node then breaks off their handshake.
-//! But `zmesh drain` asks this port for the progress, so it opens again between these requests.
+//! Some ZeroMQ libraries reconnect at once, and crash if the node then aborts their handshake. But
+//! `zmesh drain` polls the same port for the drain's progress, so the port reopens whenever its
+//! next request is expected.
 
 use std::net::SocketAddr;
 use std::rc::Rc;

@@ -25,8 +25,8 @@ impl Request {
         }
     }
 
-    /// Parses a subscriber's message. As in libzmq's XPUB, each frame is 1 or 0, then the prefix.
-    /// Other messages from XSUB sockets are ignored.
+    /// Parses a subscriber's message. As in libzmq's XPUB, each frame is the byte 1 (subscribe) or
+    /// 0 (cancel), followed by the prefix. Other messages from XSUB sockets are ignored.
     pub fn of_message(chunk: &[u8], span: &Span) -> impl Iterator<Item = Self> {
         frames(chunk, span.range()).filter_map(|(_, body)| match &chunk[body] {
             [1, prefix @ ..] => Some(Self::Subscribe(prefix.to_vec())),

@@ -39,8 +39,8 @@ use crate::zmtp::stream::Peer;
 /// How often a client with a large incomplete message is checked for progress.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
-/// How long the response to a POST request can be held back. Such a client sends its next message
-/// in a new session, so only this throttles it.
+/// How long the response to a POST request can be held back. An HTTP client sends each message in a
+/// new session, so delaying the response is the only way to throttle it.
 const POST_THROTTLE: Duration = Duration::from_secs(30);
 
 /// How many writes one connection may do before others get their turn.
@@ -59,30 +59,32 @@ struct Session<'a> {
     scanned: Scanned,
     kind: ClientKind,
     connection: Rc<RefCell<Connection>>,
-    /// When it got its last PONG, if it numbers its PINGs.
+    /// When the client got its last PONG. Set only if the client numbers its PINGs.
     answered_at: Option<Instant>,
     ahead: Ahead<'a>,
     hold: Hold<'a>,
-    /// Whether it exceeds a budget of the core.
+    /// Whether the client exceeds a budget of the core.
     is_throttled: bool,
-    /// Whether it is within all budgets.
+    /// Whether the client is within all budgets, so that the node may read from it.
     is_read: bool,
     /// See [`Shaken::successor`].
     successor: Option<oneshot::Sender<()>>,
     /// How many messages a dialed ROUTER socket had sent when it got its last request.
     replies_before: Option<u64>,
-    /// Set for a publisher at an endpoint with `failover`.
+    /// The address that the nodes compete for. Set for a publisher at an endpoint with `failover`.
     contested: Option<String>,
-    /// Whether the last read left nothing.
+    /// Whether the last read emptied the socket.
     drained: bool,
-    /// Whether its last messages were on many topics with one order.
+    /// Whether the messages of the last read were spread over many ordered topics.
     is_scattered: bool,
-    /// Whether it has sent its first subscriptions. Before that it gets nothing: with one of them,
-    /// it may take a name, and then another node may deliver.
+    /// Whether the client has sent its first subscriptions. Until then it gets no messages, because
+    /// one of these subscriptions may give it a name, and then another node may be the one to
+    /// deliver.
     has_subscribed: bool,
-    /// The routing id of its socket, or a unique one.
+    /// The routing id of the client's socket, or a generated unique id if the socket has none.
     identity: Vec<u8>,
-    /// Set for a POST request: until when its response waits while the client is throttled.
+    /// Set for a POST request: the time until which the response is held back while the client is
+    /// throttled.
     responds_at: Option<Instant>,
 }
 
@@ -146,7 +148,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     session.remember_prefixes();
 
     let is_by_client = reason == CloseReason::PeerClosed;
-    // The connection is closed already.
+    // An error would only ask to close the connection, which is closed already.
     let _ = session.tell(connection::Input::Closed { is_by_client });
     if reason == CloseReason::Leaving && driver.read(|core| core.services().asks(session.id)) {
         session.report_unanswered();
@@ -218,7 +220,7 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Carries messages. Returns `Ok` if the core closes the connection.
+    /// Reads and writes messages until the connection ends. Returns `Ok` if the core closes it.
     async fn serve(&mut self) -> Result<(), CloseReason> {
         let mut alarm = Alarm::new();
         let mut held = interval(HELD_PONG_EVERY);
@@ -236,8 +238,8 @@ impl<'a> Session<'a> {
             if is_written.is_err() {
                 self.read_rest().await?;
             }
-
             let is_written = is_written?;
+
             self.tell(connection::Input::Written)?;
             if is_written && may_have_more && self.fill()?.is_any {
                 writes += 1;

@@ -28,14 +28,14 @@ pub enum SniffError {
 /// How many bytes are enough to detect the protocol.
 pub const SNIFF_BYTES: usize = 2;
 
-/// ZMTP begins with 0xFF, HTTP with a method in capital letters. `first` are the bytes that have
-/// arrived, none if the connection was closed without any.
+/// Detects the protocol: ZMTP begins with 0xFF, and HTTP with a method in capital letters. `first`
+/// holds the bytes that have arrived, and is empty if the connection closed without any.
 pub fn sniff(first: &[u8]) -> Result<Protocol, SniffError> {
     match first {
         [] => Err(SniffError::Silence),
         [0xFF, ..] => Ok(Protocol::Zmtp),
         [b'A'..=b'Z', ..] => Ok(Protocol::Http),
-        // An anonymous identity: a frame of one byte, the flags.
+        // ZMTP 1 begins with an anonymous identity: a frame of length 1 that holds only the flags.
         [1, 0, ..] => Err(SniffError::OldZmtp),
         _ => Err(SniffError::Neither),
     }

@@ -1,5 +1,5 @@
-//! The socket types that clients can use: which address accepts which type, and what kind of client
-//! it is then.
+//! The socket types that clients can use: which address accepts which type, and which kind of
+//! client each type becomes.
 //!
 //! A new type needs an entry in [`admit`] and [`crate::metrics::SOCKET_TYPES`], and in the text of
 //! [`crate::zmtp::CloseReason::remedy`]. If it behaves in a new way, it also needs a
@@ -15,7 +15,7 @@ use crate::settings::SocketType::{
     self, Dealer, Pub, Pull, Push, Rep, Req, Router, Sub, XPub, XSub,
 };
 
-/// The beginning of the user name with which a REP or PULL socket names its service or queue.
+/// The prefixes of the user name by which a REP or PULL socket names its service or queue.
 const SERVES: &[u8] = b"serve:";
 const WORKS: &[u8] = b"work:";
 
@@ -31,8 +31,8 @@ pub(crate) fn counterpart(program: SocketType) -> &'static str {
     }
 }
 
-/// Takes the socket type and the user name of a client. Returns the socket type that the node
-/// presents to it and its kind, or why it is refused.
+/// Admits a client by its socket type and user name. Returns the socket type that the node presents
+/// and the kind of the client, or the reason for refusing it.
 pub(crate) fn admit(
     endpoint: Option<&EndpointState>,
     socket_type: &str,

@@ -1,4 +1,4 @@
-//! Gives sessions to the clients that use HTTP or WebSocket.
+//! Runs the sessions of clients that use HTTP or WebSocket.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -79,7 +79,8 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
         successor: None,
         is_lossy: client.socket.name == "PUB",
         remote: Remote {
-            // Subscriptions are messages, and pings are those of WebSocket.
+            // As in ZMTP 3.0, subscriptions travel as messages. WebSocket's own pings replace PING
+            // commands.
             minor: 0,
             answers_pings: true,
             socket_type: client.socket.name,
@@ -108,7 +109,7 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
     })
 }
 
-/// Applies the rules for all clients.
+/// Applies the admission checks that all clients must pass, whatever their protocol.
 async fn check(
     driver: &Driver,
     client: &WebClient,

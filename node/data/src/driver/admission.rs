@@ -12,16 +12,16 @@ use crate::keys::PublicKey;
 use crate::settings::ClientRule;
 use crate::zmtp::CloseReason;
 
-/// The rule for clients without one: everything is allowed.
+/// The rule for clients that have no rule: everything is allowed.
 static NO_RULE: ClientRule = ClientRule::ANY;
 
-/// How often refused clients at one address are logged, and for how many addresses.
+/// How often the same refusal at one address is logged, and how many refusals are tracked for that.
 const REFUSED_AGAIN: Time = Time::from_secs(60);
 const MOST_REFUSED: usize = 100;
 
 impl Driver {
-    /// Why a client with this key, or without one, is refused now; `None` if it is accepted.
-    /// `server_key` is the key of the mesh that it has connected with.
+    /// Why the current settings refuse a client with this `key`, or `None` if they accept it.
+    /// `server_key` is the key of the mesh that the client has connected with.
     pub(crate) fn refusal(
         &self,
         peer: IpAddr,
@@ -38,7 +38,8 @@ impl Driver {
         }
     }
 
-    /// Refuses a restricted client that has as many connections as are still free.
+    /// Refuses a restricted client if its rule already has at least as many connections as the node
+    /// has left.
     pub(crate) fn over_share(&self, rule: Option<&ClientRule>) -> Option<CloseReason> {
         let rule = rule?;
         let clients = self.clients.borrow();
@@ -49,9 +50,9 @@ impl Driver {
         is_over.then_some(CloseReason::TooManyConnections)
     }
 
-    /// Applies new settings to existing connections. Clients that are no longer accepted are
-    /// disconnected. So are workers and group members whose permissions have changed: they
-    /// reconnect and register again.
+    /// Applies new settings to existing connections. Disconnects the clients that are no longer
+    /// accepted. Also disconnects workers and group members whose permissions have changed, so that
+    /// they reconnect and register again.
     pub fn check_connections(&self) {
         let guard = Arc::clone(&self.guards.borrow());
         let mut changed = Vec::new();
@@ -69,7 +70,8 @@ impl Driver {
                 .map(|it| it.grant(&guard, client.peer.ip()));
             let rule = match (&grant, config.and_then(|it| it.client.as_ref())) {
                 (Some(Ok(grant)), _) => grant.rule.clone(),
-                // The rule has gone with its endpoint, whose connections finish as they are.
+                // The rule was removed together with its endpoint. The endpoint's connections
+                // finish under the old rule.
                 (_, Some(name)) if !guard.has_rule(name) => client.rule.clone(),
                 _ => guard.rule_at(key, config),
             };
@@ -101,6 +103,7 @@ impl Driver {
         for (id, rule) in changed {
             self.handle(Input::ClientAllowed(id, rule));
         }
+
         // These links reconnect with the current keys, and their sessions continue.
         for link in self.links.borrow().values() {
             if !guard.keeps_link(link.key.get().as_ref()) {
@@ -110,8 +113,8 @@ impl Driver {
         }
     }
 
-    /// Records which keys are in use by clients. An open link does not need its key any more: it
-    /// connects again with another one. Gossip shows which keys the nodes use.
+    /// Records which keys of the mesh clients use. Links are not counted: an open link no longer
+    /// needs its key, and can reconnect with another key. Gossip shows which keys the nodes use.
     pub fn note_key_uses(&self) {
         let guard = self.guards.borrow();
         for client in self.clients.borrow().values() {
@@ -119,7 +122,8 @@ impl Driver {
         }
     }
 
-    /// Whether no refused client at this address was logged lately for this reason.
+    /// Rate-limits the log: returns `true` if no refusal with this address and reason has been
+    /// logged lately.
     pub fn should_log_refusal(&self, address: IpAddr, reason: CloseReason) -> bool {
         let mut refused = self.refused.borrow_mut();
         let now = self.now();

@@ -30,28 +30,29 @@ pub struct ClientInfo {
     pub kind: ClientKind,
     pub zmtp_minor: u8,
     pub since: Time,
-    /// The key that it has proved to own, if the connection is encrypted.
+    /// The key that the client has proved to own, if the connection is encrypted.
     pub key: Option<PublicKey>,
-    /// The key that it expects from this node.
+    /// The key that the client expects this node to have.
     pub server_key: Option<PublicKey>,
-    /// Set if it uses HTTP or WebSocket.
+    /// Set if the client uses HTTP or WebSocket.
     pub web: Option<WebInfo>,
-    /// Its permissions; `None` if everything is allowed.
+    /// The client's permissions, or `None` if everything is allowed.
     pub rule: Option<Arc<ClientRule>>,
     /// Requests that were refused for lack of a permission.
     pub denied: BTreeMap<Right, Denied>,
-    /// A few of its subscriptions that look like patterns of NATS or MQTT.
+    /// A few of the client's subscriptions that look like wildcard patterns of NATS or MQTT.
     pub wildcards: Vec<Box<[u8]>>,
 }
 
-/// Refused requests of a client that lack the same permission.
+/// The requests of one client that were refused for lack of the same permission.
 #[derive(Debug, Default)]
 pub struct Denied {
-    /// How often.
+    /// The number of refused requests.
     pub count: u64,
-    /// The first distinct names, as text: at most `MOST_DENIED`.
+    /// The first distinct names that were refused, as text. There are at most `MOST_DENIED`.
     pub names: Vec<String>,
-    /// When it was last noted for a finding, and the name and the rule of that time.
+    /// When a refusal was last recorded for a finding. The next two fields hold the refused name
+    /// and the client's rule at that time.
     pub(crate) noted_at: Option<Time>,
     pub(crate) noted_name: String,
     pub rule: Option<Arc<ClientRule>>,

@@ -3,7 +3,8 @@
 use super::Driver;
 use crate::settings::{Endpoint, MAX_RULES, SocketType};
 
-/// The most that an endpoint tells another mesh about itself. Further prefixes are left out.
+/// The maximum size of the description that an endpoint sends to another mesh. Prefixes that do not
+/// fit are left out.
 const MOST_TOLD_BYTES: usize = 2 << 10;
 
 /// Which way topics cross, seen from this mesh.
@@ -20,7 +21,7 @@ pub(crate) struct Crossing<'a> {
 }
 
 impl Direction {
-    /// `None` if the endpoint carries no topics.
+    /// Returns `None` if the endpoint carries no topics.
     pub(crate) fn of(endpoint: &Endpoint) -> Option<Self> {
         match endpoint.pattern()? {
             SocketType::Pub => Some(Self::Import),
@@ -66,8 +67,9 @@ impl<'a> Crossing<'a> {
         Self { driver, announced }
     }
 
-    /// What an endpoint tells the other side, which may be a node: the direction from there, this
-    /// cluster and the prefixes, each followed by a zero.
+    /// The description that an endpoint sends to its peer, in case the peer is a node of another
+    /// mesh: the direction as the peer sees it, this cluster's name, and the prefixes. A zero byte
+    /// ends each field.
     pub(crate) fn told_by(endpoint: &Endpoint, cluster: &str) -> String {
         let Some(direction) = Direction::of(endpoint) else {
             return String::new();
@@ -81,7 +83,8 @@ impl<'a> Crossing<'a> {
         told
     }
 
-    /// Announces what the endpoint of another mesh has told, see [`Crossing::told_by`].
+    /// Announces the topics that an endpoint of another mesh has described. See
+    /// [`Crossing::told_by`].
     pub(crate) fn mirror(driver: &'a Driver, told: &[u8]) -> Option<Self> {
         let told = str::from_utf8(told)
             .ok()
@@ -95,7 +98,7 @@ impl<'a> Crossing<'a> {
         (cluster.len() <= 64).then(|| Self::new(driver, direction, cluster, prefixes))
     }
 
-    /// Whether all members know it.
+    /// Whether all reachable members have received the announcements.
     pub(crate) fn is_known(&self) -> bool {
         let mut all = self.announced.iter();
         self.driver

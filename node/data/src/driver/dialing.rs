@@ -10,7 +10,8 @@ use super::{Driver, Side};
 use crate::gossip::view::View;
 use crate::zmtp::handshake::Keys;
 
-/// How the dialed link to a peer has connected. Further connections do the same.
+/// The address and keys with which the dialed link to a peer has connected. Further connections to
+/// that peer use them too.
 #[derive(Clone, Debug)]
 pub struct Access {
     pub address: SocketAddr,
@@ -37,14 +38,15 @@ impl Driver {
         })
     }
 
-    /// Keeps links to the members of a view.
+    /// Tells `Dialing` to keep links to the members of a view.
     pub(crate) fn dial_members(&self, view: &View) {
         let members = view.membership.members.iter().map(|it| &it.member);
         let has_session = |peer| self.read(|core| core.sessions().has_member(peer));
         self.dial(|it, now| it.handle_members(members, has_session, now));
     }
 
-    /// Tells gossip which links work, and the node's life whether it has a fault of its own.
+    /// Tells gossip which links work, and tells the node's `Life` whether broken links are this
+    /// node's own fault.
     pub(crate) fn review_links(&self) {
         let now = self.now();
         let broken = self.read(|core| core.mesh().broken_links(now));
@@ -78,7 +80,8 @@ impl Driver {
         });
     }
 
-    /// This happens for each ack, so the task is only woken if it has something to do.
+    /// Notes that a peer has answered. This runs for each ack, so it wakes the dialing task only if
+    /// the task has something to do.
     pub(crate) fn note_answer(&self, peer: Instance, now: Time) {
         if self.dialing.borrow_mut().handle_answer(peer, now) {
             self.dialing_due.notify_one();
@@ -105,7 +108,7 @@ impl Driver {
         })
     }
 
-    /// The name of the relay of each relayed link, by the name of its peer.
+    /// Maps the name of each peer that has a relayed link to the name of the relay.
     pub fn relayed_links(&self) -> BTreeMap<String, String> {
         let dialing = self.dialing.borrow();
         let name = |peer| Some(dialing.target(peer)?.name.clone());

@@ -1,4 +1,4 @@
-//! Reports as events when settings begin to differ between members, and when they agree again.
+//! Emits events when the members' settings begin to differ, and when they agree again.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,7 +17,8 @@ pub(crate) async fn report(driver: Rc<Driver>) {
     let mut reported = Vec::new();
     let mut seen = 0;
     loop {
-        // Nodes that reload at the same time rarely differ for this long.
+        // Checking only once a second hides most of the brief differences between nodes that reload
+        // at the same time.
         driver.second.notified().await;
         let changes = driver.read(|core| core.rules().changes());
         if std::mem::replace(&mut seen, changes) == changes {

@@ -1,4 +1,4 @@
-//! Carries batches from the core to the disk thread, and reports their syncs.
+//! Carries batches from the core to the disk thread, and tells the core when they are synced.
 
 use std::rc::Rc;
 
@@ -25,18 +25,19 @@ impl Storage {
 }
 
 impl Driver {
-    /// Passes the stored rows to the core. It must not have met other nodes yet.
+    /// Passes the stored rows to the core. Call this before the core meets any other node.
     pub(crate) fn open_disk(&self, rows: Rows) {
         self.input(|core, now| core.open_disk(rows, now));
     }
 
-    /// Has the disk looked at now, if the data of this node stays nowhere else.
+    /// Asks the disk thread to verify its files now, if this node stops with the only copy of its
+    /// data on its disk.
     pub fn verify_last_disk(&self) -> Option<oneshot::Receiver<()>> {
         let is_last = self.read(|core| core.mesh().stops_on_disk());
         self.storage.as_ref().filter(|_| is_last)?.writer.verify()
     }
 
-    /// Tells the core whether the disk has lost what it had synced, and returns that.
+    /// Tells the core whether the disk has lost data that was already synced. Returns `true` if so.
     pub fn update_disk_loss(&self) -> bool {
         let is_lost = self.storage.iter().any(|it| *it.writer.loss().borrow());
         self.input(|core, now| core.handle_disk_loss(is_lost, now));
@@ -74,13 +75,14 @@ async fn follow_loss(driver: &Driver, writer: &Writer) {
     }
 }
 
-/// Changes accumulate while a batch is being written.
+/// Writes one batch at a time. Changes accumulate in the core while a batch is being written.
 async fn write_batches(driver: &Driver, writer: &Writer, due: &Notify) {
     let mut was_long = false;
     loop {
         due.notified().await;
         if was_long {
-            // The acks of the last batch go out, and new requests come in, before the next one.
+            // Let the acks of the last batch go out, and new requests come in, before the next
+            // batch is built.
             tokio::task::yield_now().await;
         }
 

@@ -17,9 +17,11 @@ pub(super) struct DrainState {
     changed: Notify,
     is_followed: Cell<bool>,
     is_listening: watch::Sender<bool>,
-    /// A node that stops before it has joined serves nobody.
+    /// Whether the node has ever been ready. A node that stops before it has joined serves no
+    /// clients.
     pub(super) was_ready: Cell<bool>,
-    /// How many requests have crossed the end of their connection.
+    /// How many requests arrived during the drain on connections that the node had already
+    /// half-closed.
     pub(super) crossed: Cell<usize>,
 }
 
@@ -40,8 +42,8 @@ impl Driver {
         self.until_step(|| self.drain_phase() >= phase).await;
     }
 
-    /// Waits until a fact holds that the steps of a drain change. The caller wakes before the
-    /// connections do.
+    /// Waits until `holds` is true, and checks it again at each step of a drain. The caller wakes
+    /// before the tasks of the connections do.
     pub(crate) async fn until_step(&self, holds: impl Fn() -> bool) {
         while !holds() {
             self.draining.changed.notified().await;
@@ -57,8 +59,8 @@ impl Driver {
         }
     }
 
-    /// Says whether a program that follows the drain over HTTP is about to ask again. The result
-    /// tells when the client port listens.
+    /// Sets whether a program that follows the drain over HTTP is about to send its next request.
+    /// The returned channel tells whether the client port listens.
     pub fn expect_follower(&self, is_expected: bool) -> watch::Receiver<bool> {
         self.draining.is_followed.set(is_expected);
         self.draining.changed.notify_waiters();
@@ -73,7 +75,8 @@ impl Driver {
         self.draining.was_ready.get() && self.drain_phase() < DrainPhase::Senders
     }
 
-    /// Whether the drain has begun to disconnect such sockets.
+    /// Whether the drain has begun to disconnect sockets of this type at this endpoint, or on the
+    /// client port if `endpoint` is `None`.
     pub(crate) fn is_closed_to(&self, socket_type: &str, endpoint: Option<&EndpointState>) -> bool {
         let socket = endpoint.and_then(|it| it.config.socket);
         let has_callers = matches!(socket, Some(SocketType::Req | SocketType::Dealer));

@@ -19,13 +19,14 @@ use crate::{report, settings};
 pub(crate) struct UplinkState {
     pub(crate) settings: settings::Uplink,
     pub(crate) last_error: Option<String>,
-    /// The node has joined its mesh. At an edge, it is ready only when it has tried the uplink.
+    /// Notified when the node has joined its mesh. A node of an edge becomes ready only after it
+    /// has also tried the uplink.
     pub(crate) joined: Rc<Notify>,
-    /// The settings have been reloaded, so the next attempt to connect is due.
+    /// Notified after a reload of the settings, which makes the next attempt to connect due.
     pub(crate) reloaded: Rc<Notify>,
-    /// The same for the probes of the hub's addresses.
+    /// Like `reloaded`, but for the task that probes the hub's addresses.
     pub(crate) routes_reloaded: Rc<Notify>,
-    /// The addresses at which these probes fail, with their errors.
+    /// The hub's addresses whose probes fail, with their errors.
     pub(crate) broken_routes: Option<String>,
 }
 
@@ -35,7 +36,8 @@ impl Driver {
         *kind == ClientKind::Uplink && self.uplink.borrow().settings.is_edge()
     }
 
-    /// An open uplink stays, because a break would fail requests.
+    /// Sets the credentials for future connections. An open uplink stays open, because closing it
+    /// would fail requests.
     pub fn set_uplink_credentials(&self, new: settings::Uplink) {
         let own = &mut self.uplink.borrow_mut().settings;
         own.key = new.key;
@@ -62,7 +64,7 @@ impl Driver {
         }
     }
 
-    /// The edges of this hub, at most `max` of them, or the uplink of this edge.
+    /// Reports up to `max` edges of this hub, or the uplink of this edge.
     pub fn edges_report(&self, max: usize) -> report::Edges {
         let (mut all, uplink) = self.read(|core| {
             let known = core.known_edges().into_iter();
@@ -100,7 +102,7 @@ impl Driver {
     }
 
     pub(super) fn report_edge(&self, change: EdgeChange, edge: KnownEdge) {
-        // The edge has chosen its name and version.
+        // The edge chooses its own name and version, so they may contain unprintable characters.
         let [name, version] = [edge.name, edge.version].map(|it| printable(&it));
         let (kind, what) = match change {
             EdgeChange::Online => (EventKind::EdgeOnline, format!("is online at {}", edge.node)),

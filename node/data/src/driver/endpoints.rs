@@ -15,20 +15,23 @@ use crate::zmtp::CloseReason;
 #[derive(Debug)]
 pub struct EndpointState {
     pub(crate) config: Endpoint,
-    /// It is a `rep-port` or `pull-port`, where a worker may name another service or queue.
+    /// Whether the endpoint is a `rep-port` or `pull-port`, where a worker may name another service
+    /// or queue.
     pub(crate) is_short_form: bool,
-    /// Its address, with the real port once it is bound.
+    /// The endpoint's address, with the actual port once it is bound.
     pub address: RefCell<String>,
-    /// It was removed from the settings: its connections finish their work, and close.
+    /// Whether the endpoint was removed from the settings. Its connections then finish their work,
+    /// and close.
     pub(crate) is_removed: Cell<bool>,
     pub(crate) connections: Cell<u32>,
-    /// Its subscriber's last prefixes. A connection takes them while it lasts, as it may add some.
+    /// The last prefixes of the endpoint's subscriber. A connection takes them out of here while it
+    /// is open, because it may add more.
     pub(crate) former: RefCell<FormerPrefixes>,
     state: Cell<(State, Time)>,
     last_error: RefCell<Option<(String, Time)>>,
 }
 
-/// In the order of [`report::Endpoint::STATES`].
+/// The state of an endpoint. The variants must be in the order of [`report::Endpoint::STATES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Listening,
@@ -112,7 +115,8 @@ impl Driver {
         endpoints.iter().map(|it| it.report(now)).collect()
     }
 
-    /// The programs at an endpoint get no more work. Each connection closes when it is idle.
+    /// Marks an endpoint as removed. Its programs get no more work, and each connection closes when
+    /// it is idle.
     pub(crate) fn remove_endpoint(&self, endpoint: &Rc<EndpointState>) {
         endpoint.is_removed.set(true);
         for (id, handle) in self.connections_of(endpoint, |_| true) {
@@ -121,7 +125,7 @@ impl Driver {
         }
     }
 
-    /// Closes the connections of an endpoint at once, if they are of such a kind.
+    /// Immediately closes those connections of an endpoint whose kind matches `is_such`.
     pub(crate) fn close_endpoint(
         &self,
         endpoint: &Rc<EndpointState>,

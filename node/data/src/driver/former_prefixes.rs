@@ -7,12 +7,12 @@ use zmesh_core::names::groups::MOST_SHORT_STARTS;
 /// How many prefixes an endpoint remembers.
 const MOST_FORMER_PREFIXES: usize = 1000;
 
-/// The prefixes that a starting program may renew.
+/// The prefixes that a restarted program may subscribe to again.
 #[derive(Debug, Default)]
 pub(crate) struct FormerPrefixes {
-    /// `None` if they are unknown.
+    /// `None` if the prefixes are unknown.
     known: Option<BTreeSet<Vec<u8>>>,
-    /// How many runs in a row have ended before they had renewed all.
+    /// How many runs of the program in a row have ended before renewing all prefixes.
     short_starts: usize,
 }
 
@@ -22,8 +22,9 @@ impl FormerPrefixes {
         known.is_none_or(|all| all.iter().any(|it| topic.starts_with(it)))
     }
 
-    /// The prefixes after a run that has ended with the subscriptions `active`. A program that
-    /// `is_starting` gives none up, unless it keeps ending that early.
+    /// The prefixes to remember after a run of the program that has ended with the subscriptions
+    /// `active`. If the program still `is_starting`, no prefix is forgotten, unless the program
+    /// keeps ending that early.
     pub(crate) fn after_run(self, active: BTreeSet<Vec<u8>>, is_starting: bool) -> Self {
         if active.is_empty() {
             return self;

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 
 use super::HttpPermit;
 
-/// How many may wait.
+/// How many connections may wait in each channel to the control thread.
 const BACKLOG: usize = 256;
 
 /// How long a request's header may take to arrive.
@@ -31,7 +31,7 @@ pub struct HttpSender {
     pub(crate) others: mpsc::Sender<HttpConnection>,
 }
 
-/// The other end.
+/// The control thread's end of an [`HttpSender`].
 pub struct HttpReceiver {
     pub probes: mpsc::Receiver<std::net::TcpStream>,
     pub others: mpsc::Receiver<HttpConnection>,

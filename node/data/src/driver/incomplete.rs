@@ -1,8 +1,9 @@
 //! Limits the memory of the messages that clients have begun to send.
 //!
-//! A client is only read if its whole message fits. The oldest message is always read, so that
-//! each completes in its turn, whatever its size. A throttled client does not count, because it may
-//! wait for the very clients that would wait for it.
+//! The node reads from a client only if the client's whole message fits into the budget. The oldest
+//! message is always read, so every message completes in turn, whatever its size. The message of a
+//! throttled client does not count, because the client may be waiting for the very clients that its
+//! message would block.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,32 +16,33 @@ use crate::zmtp::CloseReason;
 /// Messages up to this size are always read.
 const SMALL_BYTES: usize = 64 << 10;
 
-/// Messages up to this size may take [`MEDIUM_BUDGETS`], so that large ones leave room for them.
+/// Messages up to this size may use [`MEDIUM_BUDGETS`] times the budget, so that large messages
+/// cannot crowd them out.
 const MEDIUM_BYTES: usize = 1 << 20;
 const MEDIUM_BUDGETS: usize = 3;
 
-/// While clients wait, one read takes at most this much. It is all that a new message gets before
-/// its size is known.
+/// The maximum size of one read while clients wait. A new message can take no more memory than this
+/// before its size is known.
 const READ_BYTES: usize = 16 << 10;
 
-/// A message with fewer bytes has only just begun.
+/// A message has only just begun while fewer than this many of its bytes have arrived.
 const BEGUN_BYTES: usize = 512 << 10;
 
-/// While others wait, a client is disconnected if this many checks in a row find less than
-/// [`READ_BYTES`] more.
+/// While other clients wait, a client is disconnected if it sends less than [`READ_BYTES`] during
+/// this many checks in a row.
 const STALLED_CHECKS: u32 = 6;
 
 /// The incomplete messages of all clients.
 #[derive(Debug, Default)]
 pub(crate) struct Incomplete {
     budget: usize,
-    /// The bytes of each message that is not small, by its number, and their sum.
+    /// The received bytes of each message above [`SMALL_BYTES`], by message number, and their sum.
     held: RefCell<BTreeMap<u64, usize>>,
     bytes: Cell<usize>,
-    /// How many clients are not read.
+    /// How many clients wait for room in the budget.
     waiting: Cell<usize>,
     last_number: Cell<u64>,
-    /// Notified when a message completes, or its client goes.
+    /// Notified when a message completes, or its client disconnects.
     pub(crate) freed: Notify,
 }
 
@@ -50,16 +52,17 @@ pub(crate) struct Hold<'a> {
     all: &'a Incomplete,
     /// Restricted clients get a smaller budget.
     is_restricted: bool,
-    /// Its number among all messages; 0 while it is small.
+    /// The message's number, which orders all large messages by age. 0 while the message is small.
     number: u64,
     /// The bytes that have arrived, and those that are announced.
     bytes: usize,
     need: usize,
     is_waiting: bool,
     is_throttled: bool,
-    /// It has waited or was throttled since this message began.
+    /// Whether the client has waited or been throttled since this message began.
     was_held: bool,
-    /// The bytes at the last progress, and the checks since then.
+    /// The value of `bytes` when the client last made progress, and the number of checks since
+    /// then.
     progress: (usize, u32),
 }
 
@@ -96,12 +99,12 @@ impl<'a> Hold<'a> {
         }
     }
 
-    /// Whether its message is not small.
+    /// Whether the message is larger than [`SMALL_BYTES`].
     pub(crate) fn is_large(&self) -> bool {
         self.number > 0
     }
 
-    /// The size that its message has at least, if it is not small.
+    /// The minimum size of the complete message, or `None` if the message is small.
     pub(crate) fn need(&self) -> Option<usize> {
         self.is_large().then_some(self.need)
     }
@@ -110,8 +113,8 @@ impl<'a> Hold<'a> {
         self.is_waiting
     }
 
-    /// A read has left this many bytes of a message, which needs at least `need`. `is_next` says
-    /// that another message has ended.
+    /// Records the state after a read: `bytes` of a message have arrived, and the message has at
+    /// least `need` bytes. `is_next` says that the previous message has ended.
     pub(crate) fn update(&mut self, (bytes, need): (usize, usize), is_next: bool) {
         let all = self.all;
         let is_large = need > SMALL_BYTES;
@@ -134,7 +137,8 @@ impl<'a> Hold<'a> {
         self.enter();
     }
 
-    /// Whether the client is not read, because too many of its earlier messages are in flight.
+    /// Sets whether reading from the client is paused because too many of its earlier messages are
+    /// in flight.
     pub(crate) fn set_throttled(&mut self, is_throttled: bool) {
         if is_throttled != self.is_throttled {
             self.withdraw();
@@ -164,7 +168,8 @@ impl<'a> Hold<'a> {
         }
     }
 
-    /// Whether the client may be read. It fails if even the waiting clients take too much.
+    /// Whether the node may read from the client. Fails if the client would have to wait, but the
+    /// waiting clients alone already take too much memory.
     pub(crate) fn may_grow(&mut self) -> Result<bool, CloseReason> {
         let fits = !self.counts() || self.fits()?;
         self.was_held |= !fits || self.is_throttled && self.is_large();
@@ -199,7 +204,8 @@ impl<'a> Hold<'a> {
         waiting.set(waiting.get() - was + usize::from(is_waiting));
     }
 
-    /// Fails if others wait while the client does not send the rest. Call it twice a second.
+    /// Fails if other clients wait while this client does not send the rest of its message. Call
+    /// this twice a second.
     pub(crate) fn check(&mut self, is_read: bool) -> Result<(), CloseReason> {
         let (bytes, checks) = self.progress;
         self.progress = match !is_read || self.bytes >= bytes + READ_BYTES {

@@ -15,7 +15,7 @@ impl Driver {
         self.due.notify_one();
     }
 
-    /// Starts a drain that may take this long. `drained` is notified at the end.
+    /// Starts a drain that may take up to `timeout`. `drained` is notified when the drain ends.
     pub fn leave(&self, timeout: Time) {
         self.input(|core, now| self.life.borrow_mut().leave(core, timeout, now));
         self.begin_drain();
@@ -23,7 +23,7 @@ impl Driver {
         self.due.notify_one();
     }
 
-    /// What is left of its hand-offs and new replicas.
+    /// How much data this node has yet to hand off, or to copy to new replicas.
     pub fn review_move(&self) -> Option<Move> {
         self.input(Core::review_move)
     }

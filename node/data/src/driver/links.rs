@@ -9,8 +9,8 @@ use super::{Driver, Handle, Side};
 use crate::keys::PublicKey;
 
 impl Driver {
-    /// Starts all work that is due every second. With a timer for each link and task, an idle node
-    /// and its peers would wake up for each.
+    /// Starts all work that is due once a second. If each link and task had its own timer, an idle
+    /// node and its peers would wake up for every timer.
     pub(crate) fn ring_second(&self) {
         self.second.notify_waiters();
         for handle in self.links.borrow().values() {
@@ -82,7 +82,7 @@ impl Driver {
         handle
     }
 
-    /// Removes a link that cannot have been replaced.
+    /// Removes a link unconditionally. The caller must know that no newer link has replaced it.
     pub(crate) fn forget_link(&self, peer: Instance, side: Side) {
         self.links.borrow_mut().remove(&(peer, side));
     }

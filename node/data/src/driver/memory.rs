@@ -6,7 +6,8 @@ use zmesh_core::memory::Usage;
 use super::Driver;
 
 impl Driver {
-    /// The tables and buffers of the data thread whose budgets no setting names.
+    /// The memory of the data thread's tables and buffers whose budgets have no setting of their
+    /// own.
     pub fn tables(&self) -> Vec<Usage> {
         let mut tables = self.read(Core::tables);
         tables.push(Usage::new("read_ahead", self.ahead.get(), self.most_ahead));

@@ -109,7 +109,8 @@ impl Driver {
 
     /// Disconnects a subscriber whose name a newer connection has taken.
     fn replace_client(&self, core: &Core, id: ClientId) {
-        // Such a client can have several connections to one node on purpose.
+        // A client that subscribes to `$zmesh.term` can have several connections to one node on
+        // purpose.
         let is_spare = core.router().subscribes(id, TERM_TOPIC);
         let stats = core.router().client_stats(id).filter(|_| !is_spare);
         if let Some((name, _)) = stats.and_then(|it| it.name)
@@ -121,7 +122,7 @@ impl Driver {
         self.disconnect_client(id, CloseReason::Replaced);
     }
 
-    /// Counts a missing permission. It is logged once for each client and permission.
+    /// Counts a denied request. Only the first denial for each client and permission is logged.
     fn note_denied(&self, id: ClientId, right: Right, name: &[u8]) {
         self.metrics.add(&DENIED, &[right.name()], 1);
         let mut clients = self.clients.borrow_mut();
@@ -203,7 +204,7 @@ impl Driver {
         }
     }
 
-    /// Reports a subscriber that does not keep up, or does so again.
+    /// Reports that a subscriber has fallen behind, or has caught up again.
     fn report_slow(&self, id: ClientId, change: &Slow) {
         let clients = self.clients.borrow();
         let Some(peer) = clients.get(&id).map(|client| client.peer.to_string()) else {
@@ -239,7 +240,7 @@ impl Driver {
         }
     }
 
-    /// Logs every refused queue at `debug`, and the first one for a while at `warn`.
+    /// Logs a refused queue: at `warn` once in a while, and otherwise at `debug`.
     fn log_too_many_queues(&self, queue: &[u8]) {
         let queue = text::of(queue);
         let text = "this node has too many work queues: tasks of another queue wait at their \
@@ -252,7 +253,8 @@ impl Driver {
         }
     }
 
-    /// Logs every failed request at `debug`, and the first one of a kind for a while at `warn`.
+    /// Logs a failed request at `debug`. A timeout or a lost worker is logged at `warn` instead,
+    /// once in a while for each of the two.
     fn log_failed(&self, id: RequestId, service: &[u8], code: Code, text: &str) {
         let service = text::of(service);
         let matters = matches!(code, Code::Timeout | Code::WorkerLost);

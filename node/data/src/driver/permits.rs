@@ -1,4 +1,4 @@
-//! Permits for `max-connections`. A new client can take that of an idle HTTP connection.
+//! Permits for `max-connections`. A new client can take the permit of an idle HTTP connection.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,14 +8,15 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::Driver;
 
-/// Before this time, the next request is likely, and would cross the close.
+/// How long a connection must be idle before it can lose its permit. Until then, another request is
+/// likely, and would race with the close.
 const LEAST_IDLE: Duration = Duration::from_millis(500);
 
 /// The HTTP connections that wait for another request, the longest idle first.
 #[derive(Default)]
 pub(crate) struct IdleConnections(Mutex<BTreeMap<IdleKey, Idle>>);
 
-/// Since when a connection is idle, and the address of its [`HttpPermit`].
+/// The time at which a connection became idle, and the memory address of its [`HttpPermit`].
 type IdleKey = (Instant, usize);
 
 struct Idle {
@@ -26,10 +27,10 @@ struct Idle {
 /// The permit of an HTTP connection.
 #[derive(Debug)]
 pub struct HttpPermit {
-    /// `None` if a new client has taken it. The connection is then closed.
+    /// `None` if a new client has taken the permit. The connection is then closed.
     state: Mutex<Option<State>>,
     idle: Arc<IdleConnections>,
-    /// It is beyond `max-connections`, so it is only for observing the node.
+    /// Whether the connection exceeds `max-connections`, and so may only observe the node.
     pub is_reserved: bool,
 }
 
@@ -70,7 +71,7 @@ impl std::fmt::Debug for IdleConnections {
 }
 
 impl HttpPermit {
-    /// An ordinary permit if there is one, or else a reserved one.
+    /// Uses the `ordinary` permit if there is one, and otherwise tries to get a reserved permit.
     pub(crate) fn new(driver: &Driver, ordinary: Option<OwnedSemaphorePermit>) -> Option<Self> {
         let reserved = || Arc::clone(&driver.http_permits).try_acquire_owned().ok();
         Some(Self {
@@ -80,7 +81,7 @@ impl HttpPermit {
         })
     }
 
-    /// Offers the permit to new clients. One that takes it calls `close`.
+    /// Offers the permit to new clients. `close` is called if a client takes it.
     pub fn set_idle(self: &Arc<Self>, close: impl FnOnce() + Send + 'static) {
         let mut state = lock(&self.state);
         *state = match state.take() {
@@ -94,7 +95,7 @@ impl HttpPermit {
         };
     }
 
-    /// Withdraws the offer.
+    /// Stops offering the permit to new clients.
     pub fn set_busy(&self) {
         let mut state = lock(&self.state);
         if let Some(State::Idle(key)) = *state {

@@ -8,8 +8,8 @@ use zmesh_core::{pubsub, queues, services};
 use crate::settings::{Limits, LinkCompression, NodeConfig, TASKS_FRACTION};
 use crate::zmtp::frames::{FrameLimits, WIDEST};
 
-/// How much may be read ahead from all clients together. This is enough for fifty that send as fast
-/// as they can from the start and have heartbeats of 5 s.
+/// How much may be read ahead from all clients together. This is enough for fifty clients that send
+/// at full speed from the start, and have a heartbeat interval of 5 s.
 pub(super) const AHEAD_BYTES: usize = 512 << 20;
 
 /// The budget of large messages that have not arrived completely.
@@ -25,7 +25,7 @@ pub(super) fn limits(config: &NodeConfig) -> core::Limits {
     let limits = &config.limits;
     let requests = services::Limits::default();
     let tasks = queues::Limits::default();
-    // What waits for one client or link must have room for the largest message.
+    // The budget of one client or link must have room for the largest message.
     let one_message = |default: usize| {
         let fitted = config.fitted(default, 16);
         default.min(fitted.max(limits.max_message_bytes))

@@ -12,23 +12,23 @@ use crate::refusals::Refusal;
 /// The lost packets of a link.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Losses {
-    /// In how many of the last 30 seconds it has lost packets.
+    /// In how many of the last 30 seconds the link has lost packets.
     pub seconds: u32,
-    /// It has lost most of them while it sent as fast as it could.
+    /// Whether most of the losses happened while the link sent as fast as it could.
     pub is_congested: bool,
 }
 
 /// A subscription that probably matches nothing, because it ends with a wildcard.
 #[derive(Clone, Debug)]
 pub struct Wildcard {
-    /// The client's program, if it has named that, and its address.
+    /// The name of the client's program, if known, and the client's address.
     pub client: String,
     /// What the subscription matches, and which prefix was probably meant.
     pub hint: String,
 }
 
 impl Driver {
-    /// The losses of both connections to each peer, in sum.
+    /// The summed losses of the two connections with each peer.
     pub fn losses(&self) -> HashMap<Instance, Losses> {
         let mut all = HashMap::<_, Losses>::new();
         for ((peer, _), handle) in self.links.borrow().iter() {
@@ -40,8 +40,8 @@ impl Driver {
         all
     }
 
-    /// The requests at endpoints whose callers wait for a reply. A REQ socket expects one even
-    /// after a failure, or if it has sent further requests.
+    /// The requests at endpoints whose callers wait for a reply. A REQ socket waits even if its
+    /// request has failed, or if it has sent further requests.
     pub fn waiting_requests(&self) -> Vec<WaitingRequest> {
         let clients = self.clients.borrow();
         let now = self.now();
@@ -70,7 +70,7 @@ impl Driver {
         })
     }
 
-    /// For each permission, a client that waits in vain, because it may not subscribe or work.
+    /// For each permission, one client that waits in vain because it may not subscribe or work.
     pub fn lasting_denials(&self) -> Vec<Refusal> {
         let mut found = BTreeMap::new();
         for client in self.clients.borrow().values() {

@@ -1,4 +1,5 @@
-//! Names the inputs that take the data thread long, if the log level of this module is `debug`.
+//! Logs the inputs that keep the data thread busy for long, if the log level of this module is
+//! `debug`.
 
 use std::time::Duration;
 
@@ -7,17 +8,19 @@ use zmesh_core::core::Input;
 
 use crate::clock::thread_time;
 
-/// A step of this much processor time is logged.
+/// A step is logged if it takes at least this much processor time.
 const LONG: Duration = Duration::from_millis(20);
 
-/// Work during which the data thread serves nobody else. It ends when it is dropped.
+/// A piece of work during which the data thread serves nobody else. The step ends when this value
+/// is dropped.
 pub(super) struct Step {
     input: &'static str,
     began: Duration,
 }
 
 impl Step {
-    /// Reading the processor time needs a system call, so it happens only for the log.
+    /// Returns `None` unless the step could be logged, because reading the processor time needs a
+    /// system call.
     #[inline]
     pub(super) fn begin(input: &'static str) -> Option<Self> {
         tracing::enabled!(Level::DEBUG).then(|| Self {

@@ -11,7 +11,8 @@ use zmesh_core::output::TunnelId;
 
 use super::Driver;
 
-/// Invariant: each connection of the core is in `dials`, or has a task that removes it in the end.
+/// Invariant: each tunnel connection of the core either waits in `dials`, or has a task that
+/// eventually removes it from the core.
 #[derive(Debug, Default)]
 pub struct TunnelTasks {
     wakers: RefCell<BTreeMap<TunnelId, Rc<Notify>>>,
@@ -47,12 +48,14 @@ impl TunnelTasks {
         &self.ahead_bytes
     }
 
-    /// Until when a connection counts as busy, so that a leaving node keeps the others.
+    /// Until when some connection counts as busy. A leaving node keeps its other connections open
+    /// until then.
     pub(crate) fn busy_until(&self) -> &Cell<Time> {
         &self.busy_until
     }
 
-    /// The next connection that this node must dial, its tunnel, and its client's fingerprint.
+    /// Waits for the next connection that this node must dial. Returns its id, the name of its
+    /// tunnel, and the fingerprint of its client.
     pub(crate) async fn next_dial(&self) -> (TunnelId, String, String) {
         loop {
             if let Some(dial) = self.dials.borrow_mut().pop_front() {
@@ -89,7 +92,7 @@ impl TunnelTasks {
 }
 
 impl Driver {
-    /// Gives the core's tunnels inputs.
+    /// Lets `input` pass inputs to the core's tunnels, and then acts on the outputs.
     pub(crate) fn tunnel<T>(&self, input: impl FnOnce(&mut Tunnels<'_>) -> T) -> T {
         self.input(|core, now| input(&mut core.tunnels(now)))
     }

@@ -13,21 +13,24 @@ const READS: usize = 4;
 /// The number of reads in a turn whose messages go to many different subscribers.
 const MOST_READS: usize = 32;
 
-/// Each subscriber that got messages needs a system call after the turn. While they have fewer
-/// bytes on average, these calls take more time than everything else, so reading goes on.
+/// After a turn, each subscriber that got messages costs one system call to write them. While
+/// subscribers have fewer than this many bytes on average, these calls take more time than
+/// everything else, so the turn goes on.
 const WRITE_BYTES: u64 = 8 << 10;
 
 /// A turn ends after this time in any case. One read can contain ten thousand subscriptions.
 const LONGEST: Time = Time::from_millis(20);
 
-/// A turn that saves no writes by going on ends after this time. Reads with pieces of copies take
-/// long, and an ack waits for several turns at each node.
+/// A turn ends after this time, unless going on would save writes. Reads that carry pieces of
+/// replicas take long, and an ack has to wait for several turns at each node.
 pub(super) const USUAL: Time = Time::from_millis(4);
 
-/// So many subscriptions of closed connections end in a turn, which takes a few milliseconds.
+/// How many subscriptions of closed connections are cancelled in one turn. That takes a few
+/// milliseconds.
 const ENDING_PREFIXES: usize = 2048;
 
-/// So few end together with their connection. tokio runs about 60 tasks between two polls.
+/// Up to this many subscriptions are cancelled at once when their connection closes. tokio runs
+/// about 60 tasks between two polls of the sockets, and each task may close a connection.
 const FEW_PREFIXES: usize = ENDING_PREFIXES / 60;
 
 /// The reads of one connection between two waits.
@@ -41,7 +44,8 @@ pub(crate) struct ReadTurn {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Taken {
     pub(crate) is_any: bool,
-    /// The core has no more, and wakes the connection when it has. So a wake-up needs one pass.
+    /// Whether the core has no more messages. The core wakes the connection when it has new ones,
+    /// so one pass for each wake-up is enough.
     pub(crate) is_all: bool,
 }
 
@@ -94,7 +98,8 @@ impl Totals {
 }
 
 impl Driver {
-    /// Ends all but a few subscriptions of a closed connection, while other clients are served.
+    /// Cancels all but a few subscriptions of a closed connection. Works in steps, so that other
+    /// clients are served in between.
     pub(crate) async fn end_subscriptions(&self, client: ClientId) {
         let count = self.read(|core| core.router().separable_prefixes(client).count());
         for _ in (FEW_PREFIXES..count).step_by(ENDING_PREFIXES) {
@@ -113,7 +118,7 @@ impl Driver {
     }
 }
 
-/// Lets the tasks run that a read has woken, so that they write its messages before the reader
+/// Yields to the tasks that a read has woken, so that they write the new messages before the reader
 /// prepares its next wait. Unlike `yield_now`, this costs no system call.
 pub(crate) async fn after_woken_tasks() {
     let mut has_waited = false;
@@ -133,7 +138,8 @@ mod tests {
 
     const READ_BYTES: u64 = 256 << 10;
 
-    /// The reads of a turn, if each takes this time and queues these bytes for these subscribers.
+    /// The number of reads in a turn, if each read takes `time` and queues `bytes` for this many
+    /// subscribers.
     fn reads(time: Time, bytes: u64, subscribers: u64) -> usize {
         let start = Totals::default();
         let mut turn = ReadTurn { start, reads: 0 };

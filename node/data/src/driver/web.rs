@@ -25,13 +25,13 @@ pub enum WebProtocol {
     WebSocket,
 }
 
-/// What a web client has in place of a key.
+/// How a web client connects and authenticates. This takes the place of a ZeroMQ client's key.
 #[derive(Clone, Debug)]
 pub struct WebInfo {
     pub protocol: WebProtocol,
     pub is_tls: bool,
     pub credential: Credential,
-    /// The origin of its page, if that is of another site.
+    /// The origin of the client's web page, if the page belongs to another site.
     pub origin: Option<String>,
 }
 
@@ -41,7 +41,7 @@ pub struct WebSocketType {
     pub name: String,
     /// Names the service of a REP socket, or the queue of a PULL socket.
     pub username: Option<Vec<u8>>,
-    /// Its routing id, or empty.
+    /// The socket's routing id. Empty if it has none.
     pub identity: Vec<u8>,
 }
 
@@ -65,31 +65,32 @@ pub struct WebUplink {
 pub struct WebClient {
     pub local: Local,
     pub peer: SocketAddr,
-    /// The session of a throttled client can outlast its connection.
+    /// The session holds the permit too, because the session of a throttled client can outlast its
+    /// connection.
     pub permit: Arc<HttpPermit>,
     pub info: WebInfo,
     pub socket: WebSocketType,
     pub answer: oneshot::Sender<Result<Admitted, Refusal>>,
 }
 
-/// A web client has a session.
+/// The answer to a web client that has got a session.
 #[derive(Debug)]
 pub struct Admitted {
-    /// The socket type that the node presents to it.
+    /// The socket type that the node presents to the client.
     pub counterpart: &'static str,
     pub rule: Option<Arc<ClientRule>>,
 }
 
-/// Why a web client has no session, or no longer.
+/// Why a web client was refused a session, or has lost its session.
 #[derive(Debug)]
 pub struct Refusal {
     pub reason: CloseReason,
-    /// For the client, with the remedy.
+    /// The explanation for the client, including the remedy.
     pub text: String,
 }
 
 impl WebProtocol {
-    /// Its name in the HTTP API.
+    /// The name of the protocol in the HTTP API.
     pub fn name(self) -> &'static str {
         match self {
             Self::Post | Self::EventStream => "http",

@@ -11,7 +11,8 @@ use crate::driver::{Driver, EndpointState, State};
 use crate::listen::{Bound, Listener};
 use crate::settings::{EndpointAddress, SocketType};
 
-/// Accepts programs until the endpoint is removed. `bound` is its listener, if it has one already.
+/// Accepts programs until the endpoint is removed. `bound` is the endpoint's listener, if it is
+/// already bound.
 pub(super) async fn run(
     driver: Rc<Driver>,
     endpoint: Rc<EndpointState>,
@@ -32,7 +33,8 @@ pub(super) async fn run(
     }
 }
 
-/// Tries until it works: after a reload, another process may free the address later.
+/// Retries until the address is bound. After a reload, another process may still hold the address,
+/// and free it later.
 pub(super) async fn bind(
     driver: &Driver,
     endpoint: &EndpointState,

@@ -21,10 +21,10 @@ use crate::zmtp::CloseReason;
 use crate::zmtp::greeting::ENDPOINT;
 use crate::zmtp::handshake::{self, HandshakeError, Keys, Security};
 
-/// How often an endpoint with `failover` asks whether it is this node's turn.
+/// How often an endpoint with `failover` checks whether this node is the one to connect.
 const ELECTION_EVERY: Duration = Duration::from_millis(50);
 
-/// How many unused connections to a ROUTER socket wait for new requesters.
+/// The maximum number of unused connections to a ROUTER socket that wait for new requesters.
 const MAX_UNUSED: u32 = 16;
 
 /// What the connections of an endpoint have to do.
@@ -33,16 +33,16 @@ enum Duty {
     Connect,
     /// Another node connects.
     StandBy,
-    /// Open connections finish their work, and no new one follows.
+    /// Open connections finish their work, and no new connection is opened.
     End,
 }
 
 /// Why there is no connection.
 enum Failure {
-    /// The program does not run. The next attempt follows as soon as libzmq's would, because
-    /// publishers give their subscribers only a moment.
+    /// The program is not running. The node retries as quickly as libzmq would, because a publisher
+    /// that starts gives its subscribers only a moment to connect.
     Absent(String),
-    /// Something needs a repair, so the pauses grow.
+    /// Something needs a repair, so the pauses between attempts grow.
     Lasting(String),
 }
 
@@ -58,7 +58,7 @@ struct Dialer {
     endpoint: Rc<EndpointState>,
     keys: Option<Keys>,
     hosts: Hosts,
-    /// The id of the program as a worker, if it has a ROUTER socket.
+    /// The program's worker id. Used only if the program has a ROUTER socket.
     worker: ClientId,
     /// Earlier connections, which may still be open.
     sessions: Vec<JoinHandle<CloseReason>>,
@@ -90,6 +90,7 @@ pub(super) async fn run(
     };
     let count = config.credit.unwrap_or(ENDPOINT_CREDIT).min(MAX_UNUSED);
     let dialers: Vec<JoinHandle<()>> = (0..count).map(start).collect();
+
     let address = config.contested(&driver.me.host);
     if let Some(address) = &address {
         driver.input(|core, now| core.endpoints(now).stand(address));
@@ -100,25 +101,26 @@ pub(super) async fn run(
         () = driver.until_drain(DrainPhase::Senders) => {}
         _ = stopped.changed() => {}
     }
+
     duty.send_replace(Duty::End);
     for dialer in dialers {
-        // A panic ends the process.
+        // The task cannot fail, because a panic ends the process.
         let _ = dialer.await;
     }
-    // This comes last, so that the next node does not connect beside this one.
+    // Resign last, so that the next node does not connect while this node is still connected.
     if let Some(address) = &address {
         driver.input(|core, now| core.endpoints(now).resign(address));
     }
 }
 
-/// Tells the connections when to connect. With `failover`, `address` is what nodes compete for.
+/// Tells the dialers when to connect. With `failover`, the nodes compete for `address`.
 async fn direct(
     driver: &Driver,
     endpoint: &Rc<EndpointState>,
     address: Option<&str>,
     duty: &watch::Sender<Duty>,
 ) {
-    // An error means that the node ends.
+    // An error means that the node is stopping.
     let _ = driver
         .phase
         .clone()
@@ -146,7 +148,8 @@ async fn direct(
             driver.close_endpoint(endpoint, |_| true);
         }
 
-        // While the nodes try in turn, all are down, so that alerts see one long outage.
+        // While the nodes take turns trying to connect, all of them report `Down`, so that alerts
+        // see one long outage.
         if holds && is_new || !holds && is_unreached {
             endpoint.enter(State::Down, driver.now());
         } else if !holds && endpoint.enter(State::Standby, driver.now()) {
@@ -191,13 +194,13 @@ impl Dialer {
                 None => continue,
             }
 
-            // The jitter separates two endpoints that refuse each other.
+            // The jitter breaks the tie between two endpoints that refuse each other.
             let _ = timeout(pause.mul_f64(rand::random_range(0.5..1.0)), duty.changed()).await;
             pause = LAST_PAUSE.min(2 * pause);
         }
 
         for session in self.sessions {
-            // A panic ends the process.
+            // The task cannot fail, because a panic ends the process.
             let _ = session.await;
         }
     }
@@ -213,7 +216,7 @@ impl Dialer {
         }
     }
 
-    /// Serves the connection until it ends, or asks for a further one.
+    /// Serves the connection until it ends, or until it asks for another connection to be opened.
     async fn serve(&mut self, mut shaken: Shaken) -> Option<Failure> {
         let driver = Rc::clone(&self.driver);
         let endpoint = Rc::clone(&self.endpoint);
@@ -269,6 +272,7 @@ impl Dialer {
         let shaken = timeout(driver.limits.handshake_timeout, shaken).await;
         let shaken = shaken.map_err(|_| "no ZeroMQ socket answers at this address".to_string())?;
         let (remote, cipher, metadata) = shaken.map_err(|error| self.explain(&error))?;
+
         let admitted = clients::admit(Some(endpoint), &remote.socket_type, None);
         let socket_type = text::of(remote.socket_type.as_bytes());
         let (_, mut kind) =
@@ -284,8 +288,9 @@ impl Dialer {
                 credit,
                 worker,
             };
-            // Requesters that come and go would use up the host's ports in TIME_WAIT. The first
-            // read finds a connection that is already broken.
+            // Close with a reset: otherwise short-lived requesters would use up the host's ports in
+            // TIME_WAIT. This call fails only for a broken connection, which the first read
+            // detects.
             let _ = stream.socket().set_linger(Some(Duration::ZERO));
         }
 
@@ -330,7 +335,7 @@ impl Dialer {
             _ => return format!("{error}: check the address and the program").into(),
         };
         match error {
-            // A port forwarder accepts connections while the program is away.
+            // A port forwarder accepts connections even while the program is down.
             HandshakeError::Closed(_) | HandshakeError::Io(_) => Failure::Absent(remedy.into()),
             _ => Failure::Lasting(remedy.into()),
         }

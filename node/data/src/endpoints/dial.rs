@@ -1,4 +1,4 @@
-//! Opens a connection to an address, whose name can have several hosts.
+//! Opens a connection to an address whose name may resolve to several hosts.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,31 +15,34 @@ use crate::zmtp::stream::{Peer, Stream};
 /// The maximum time for one address to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The system asks up to three name servers twice, and gives each 5 s.
+/// The timeout of a name look-up. The system's resolver asks up to three name servers twice, and
+/// waits 5 s each time.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(35);
-/// The same while addresses are known. A later result serves the next connection.
+/// The timeout of a look-up while earlier addresses are known. A late result is used for the next
+/// connection.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A host that is gone is noticed after ten seconds without data. A program's library may not
-/// answer PINGs, but its host answers these probes.
+/// Detects a dead host after ten seconds without data. A program's library may not answer PINGs,
+/// but its host always answers TCP keepalive probes.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(5))
     .with_interval(Duration::from_secs(1))
     .with_retries(5);
 
-/// The hosts of a name, from the last look-up that worked.
+/// The hosts of a name, from the last successful look-up.
 #[derive(Default)]
 pub(super) struct Hosts {
     sockets: Vec<SocketAddr>,
     /// The host of the last connection.
     last: Option<SocketAddr>,
-    /// Where the next attempt begins, unless at the first host.
+    /// The host at which the next attempt begins. `None` means the first host.
     next: Option<SocketAddr>,
     lookup: Option<JoinHandle<io::Result<Vec<SocketAddr>>>>,
 }
 
 impl Hosts {
-    /// The last connection was of no use, although its host has accepted it.
+    /// Makes the next attempt begin at the following host, because the last host accepted a
+    /// connection that turned out to be useless.
     pub(super) fn skip_last(&mut self) {
         let last = self.last.take().and_then(|it| self.position(it));
         if let Some(last) = last {
@@ -51,7 +54,8 @@ impl Hosts {
         self.sockets.iter().position(|it| *it == socket)
     }
 
-    /// The program may have moved. While the name service is down, it probably has not.
+    /// Resolves the name again, because the program may have moved. While the name service is down,
+    /// the known hosts stay in use, because the program has probably not moved.
     async fn look_up(&mut self, host: &str, port: u16) -> io::Result<()> {
         if let Some(late) = self.lookup.take_if(|it| it.is_finished())
             && let Ok(Ok(found)) = late.await
@@ -92,7 +96,7 @@ impl Hosts {
     }
 }
 
-/// Connects to the first host that accepts it.
+/// Connects to the first host that accepts the connection.
 pub(super) async fn dial(
     address: &EndpointAddress,
     hosts: &mut Hosts,
@@ -107,6 +111,7 @@ pub(super) async fn dial(
         #[cfg(not(unix))]
         EndpointAddress::Ipc(_) => return Err(io::ErrorKind::Unsupported.into()),
     };
+
     hosts.last = None;
     if let Err(error) = hosts.look_up(host, port).await
         && hosts.sockets.is_empty()

@@ -1,8 +1,9 @@
 //! Refuses endpoints to another mesh that would send topics in a loop.
 //!
-//! The settings of one node show only loops through one address. But each node of the other mesh
-//! has its own, and the nodes of both meshes have their own settings. So both ends of a connection
-//! announce its topics, and a new one looks for the opposite direction.
+//! One node's settings reveal only the loops that use a single address. But each node of the other
+//! mesh has its own address, and every node of both meshes has its own settings. So both ends of a
+//! connection announce its topics, and a new connection checks for announcements in the opposite
+//! direction.
 
 use std::time::Duration;
 
@@ -12,17 +13,18 @@ use crate::driver::{Crossing, Direction, Driver};
 use crate::settings::Endpoint;
 use crate::zmtp::greeting::{CLUSTER, INSTANCE, property_of};
 
-/// How often an endpoint asks whether all nodes know its announcement. It waits as long again for
-/// theirs, which arrive over other connections.
+/// How often an endpoint checks whether all nodes know its announcement. It then waits one more
+/// interval for the other nodes' announcements, which arrive over other connections.
 const POLL: Duration = Duration::from_millis(50);
 
-/// A member that hangs must not keep the endpoint down.
+/// Limits the wait, because a member that hangs must not keep the endpoint down.
 const MOST_POLLS: u32 = 60;
 
 const OWN_MESH: &str =
     "this is a node of the same mesh, so topics would go in a loop: remove the endpoint";
 
-/// Announces the topics of an endpoint, if `metadata` is that of a node. Fails if they make a loop.
+/// Announces the topics of an endpoint, if `metadata` shows that its peer is a node. Fails if the
+/// topics would form a loop.
 pub(super) async fn announce<'a>(
     driver: &'a Driver,
     endpoint: &Endpoint,

@@ -1,4 +1,5 @@
-//! The two ends of a tunnel: one accepts clients, and the other connects to the server for each.
+//! The two ends of a tunnel. One end accepts clients, and the other end opens a connection to the
+//! server for each client.
 
 mod ahead;
 mod closing;
@@ -24,7 +25,8 @@ use crate::zmtp::stream::{Peer, Stream};
 /// How often the reported state of a tunnel is updated.
 const REPORT_EVERY: Duration = Duration::from_millis(250);
 
-/// A node dials only for clients. So a failure is not reported for longer than this.
+/// How long a failed dial keeps the tunnel reported as down. A node dials only when a client
+/// connects, so no later attempt may come to clear the failure.
 const DOWN_FOR: Duration = Duration::from_secs(10);
 
 const NO_SERVER: &str =
@@ -33,7 +35,7 @@ const NO_SERVER: &str =
 const NEEDS_KEY: &str =
     "a client was refused, because a tunnel checks no keys: bind to loopback, or set plain-clients";
 
-/// Runs one end until it is removed, or the node drains.
+/// Runs one end of a tunnel until it is removed, or the node drains.
 pub(super) async fn run(
     driver: Rc<Driver>,
     tunnel: Rc<EndpointState>,
@@ -42,7 +44,8 @@ pub(super) async fn run(
 ) {
     let name = name_of(&tunnel);
     let mut phase = driver.phase.clone();
-    // By then the node knows the offers of the others. An error means that it ends.
+    // Once it has joined, the node knows which tunnels the other nodes offer. An error means that
+    // the node is stopping.
     let _ = phase.wait_for(|it| *it != Phase::Joining).await;
     if tunnel.connects() {
         driver.tunnel(|it| it.offer(name));
@@ -56,7 +59,8 @@ pub(super) async fn run(
     tunnel.is_removed.set(true);
 
     if tunnel.connects() {
-        // The next server would cut the connections that still wait for a pause.
+        // Retract the offer only after the connections have closed. The next server would cut those
+        // that still wait for a pause in their traffic.
         let until = driver.now() + REMOVAL_TIMEOUT;
         while tunnel.connections.get() > 0 && driver.now() < until {
             sleep(REPORT_EVERY).await;
@@ -67,7 +71,7 @@ pub(super) async fn run(
 
 /// Why a client has no connection to the server.
 enum Undialed {
-    /// The client waits.
+    /// The server is unavailable for now, and the client keeps waiting.
     NoServer(String),
     /// Only an operator can help.
     Refused(&'static str),
@@ -81,12 +85,12 @@ pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
         spawn_local(async move {
             if let Err(error) = dial(&driver, id, &name, &client).await {
                 let at_node = |text| format!("at {}: {text}", driver.me.name);
-                driver.tunnel(|it| {
+                driver.tunnel(|tunnels| {
                     match error {
-                        Undialed::NoServer(text) => it.close(id, Some(&at_node(text))),
-                        Undialed::Refused(text) => it.refuse(id, &at_node(text.into())),
+                        Undialed::NoServer(text) => tunnels.close(id, Some(&at_node(text))),
+                        Undialed::Refused(text) => tunnels.refuse(id, &at_node(text.into())),
                     }
-                    it.remove(id)
+                    tunnels.remove(id)
                 });
             }
         });
@@ -200,7 +204,8 @@ fn name_of(tunnel: &EndpointState) -> &str {
     tunnel.config.tunnel.as_deref().unwrap_or_default()
 }
 
-/// A ZeroMQ client tries ten times a second, so most failures are only logged at `debug`.
+/// Records and logs a failure. A ZeroMQ client retries ten times a second, so most failures are
+/// logged only at `debug`.
 fn report(driver: &Driver, tunnel: &EndpointState, error: &str) {
     tunnel.note_error(error.into(), driver.now());
     let name = name_of(tunnel);

@@ -1,4 +1,5 @@
-//! Keeps an edge connected to one of its hub's addresses, while this node is the one to connect.
+//! Keeps an edge connected to one of its hub's addresses, as long as this node is the one elected
+//! to connect.
 
 mod failure;
 mod http;
@@ -34,22 +35,25 @@ use crate::zmtp::CloseReason;
 /// How often a node asks whether it is the one to connect.
 const ELECTION_EVERY: Duration = Duration::from_millis(250);
 
-/// How long clients wait for the first attempt to connect, and how often its result is checked.
+/// How long clients wait for the uplink's first attempt to connect, and how often the result of
+/// that attempt is checked.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const STARTING_EVERY: Duration = Duration::from_millis(20);
 
-/// A round follows a random part of the pause, so that the edges of a lost node do not all return
-/// at once. Once no session can resume, the pause doubles with each round.
+/// The pause between rounds of attempts. An edge waits a random fraction of it, so that the edges
+/// of a lost hub node do not all reconnect at once. When no session can resume any more, the pause
+/// doubles with each round.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LAST_PAUSE: Duration = Duration::from_secs(10);
 
-/// The quick rounds in which an edge looks for the successor of a node that leaves. The search then
-/// goes on at the usual pace, because a load balancer may not know of the drain yet.
+/// The number of quick rounds in which an edge looks for another hub node when its current one
+/// leaves. The search then goes on at the usual pace, because a load balancer may not know of the
+/// drain yet.
 const MOVE_ROUNDS: u32 = 4;
 const MOVE_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long the former node has to answer, once another one has. It also gets twice the time of
-/// that node's attempt, because a proxy and WSS add many round trips.
+/// How long the former hub node has to answer after another node has answered. Twice the duration
+/// of the other node's attempt is added, because a proxy and WSS add many round trips.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
 
 /// How many different errors the log shows for one outage.
@@ -94,8 +98,9 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
     driver.input(|core, now| core.endpoints(now).resign(CONTESTED));
 }
 
-/// Programs that start with the edge would fail their first calls, although the line works.
-/// Their first acked messages would miss the outbox.
+/// Makes the node ready once it has tried the uplink. Without this wait, programs that start
+/// together with the edge would fail their first calls although the line works, and their first
+/// acked messages would miss the outbox.
 async fn become_ready(driver: Rc<Driver>) {
     let is_online = || driver.read(|core| core.uplink().is_some_and(|it| it.route.is_some()));
     let has_failed = || driver.uplink.borrow().last_error.is_some();
@@ -115,12 +120,13 @@ struct Dialer {
     driver: Rc<Driver>,
     first_hops: Vec<Address>,
     start: Start,
-    /// Sessions resume only at the node that they were at, and only for a while.
+    /// The hub node of the last uplink, and when that uplink ended. Sessions can resume only at the
+    /// same node, and only for a while.
     former: Option<(Target, Instant)>,
-    /// The rounds since the edge was last online.
+    /// The number of failed rounds since the edge was last online.
     failures: u32,
     online_at: Option<Instant>,
-    /// The errors of this outage that the log has.
+    /// The errors that have been logged during this outage.
     logged: BTreeSet<String>,
     logins: Logins,
     probes: Rc<RefCell<Probes>>,
@@ -149,7 +155,8 @@ impl Dialer {
         }
     }
 
-    /// Finds a node, and uses it for as long as possible. Returns the pause until the next round.
+    /// Connects to a hub node, and uses the connection for as long as possible. Returns the pause
+    /// until the next round.
     async fn connect(&mut self) -> Duration {
         self.former.take_if(|it| it.1.elapsed() >= UPLINK_RESUMABLE);
         let (target, opened) = match self.search().await {
@@ -224,9 +231,10 @@ impl Dialer {
         pause.mul_f64(rand::random())
     }
 
-    /// The first node that accepts the edge, or the error of each address.
+    /// Returns the first hub node that accepts the edge, or else the errors of all addresses.
     async fn search(&mut self) -> Result<(Target, Opened), String> {
-        // Rounds still fail at their usual pace, so that another node of the edge can take over.
+        // During the pause after a refused login, rounds still fail at their usual pace, so that
+        // another node of the edge can take over.
         self.logins.may_try(Instant::now())?;
         let settings = self.driver.uplink.borrow().settings.clone();
         let routes = Arc::new(Routes::new(settings, self.driver.limits.handshake_timeout));
@@ -258,7 +266,8 @@ impl Dialer {
                     let error = format!("{addresses}: {}", failure.text);
                     let password = routes.settings.proxy_password.as_ref();
                     let error = self.logins.note_refused(password, &error, Instant::now());
-                    // The proxy may refuse this user for only one host.
+                    // Try this address last next time, because the proxy may refuse this user for
+                    // only one host.
                     self.start.target = target;
                     self.start.is_last = true;
                     return Err(error);
@@ -277,8 +286,9 @@ fn random_offset() -> usize {
     rand::random::<u16>().into()
 }
 
-/// Joins the errors of addresses, given by their index. Neighbours with equal errors share one
-/// text, because a fault of a proxy or an ingress hits all addresses.
+/// Joins the errors of several addresses, which are keyed by the index of the address. Adjacent
+/// addresses with the same error share one text, because a fault of a proxy or an ingress hits all
+/// addresses.
 fn summarize(addresses: &[String], errors: BTreeMap<usize, String>) -> String {
     let errors = Vec::from_iter(errors);
     let texts = errors.chunk_by(|one, next| one.1 == next.1).map(|equal| {
@@ -288,13 +298,14 @@ fn summarize(addresses: &[String], errors: BTreeMap<usize, String>) -> String {
     Vec::from_iter(texts).join("; ")
 }
 
-/// Returns `None` once the hub's node leaves. The connection then goes on beside the next one.
+/// Awaits `served`, or returns `None` as soon as the hub's node wants the edge to move. The
+/// connection then continues in a task of its own, alongside the next connection.
 async fn until_leaving<T: 'static>(
     driver: &Driver,
     served: impl Future<Output = T> + 'static,
 ) -> Option<T> {
     let mut served = Box::pin(served);
-    // The packet that says so wakes the connection.
+    // No separate waker is needed: the packet that asks the edge to move wakes the connection.
     let ended = poll_fn(|context| match served.as_mut().poll(context) {
         Poll::Pending if driver.read(Core::seeks_uplink) => Poll::Ready(None),
         other => other.map(Some),
@@ -306,7 +317,8 @@ async fn until_leaving<T: 'static>(
     ended
 }
 
-/// Returns whether the hub has accepted the connection, and why it has ended.
+/// Serves an uplink until it ends. Returns whether the hub has accepted the connection, and why the
+/// connection has ended.
 async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> (bool, String) {
     let driver = &*driver;
     let is_direct = opened.is_direct;

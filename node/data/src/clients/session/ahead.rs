@@ -1,8 +1,8 @@
 //! Reads ahead from a paused client, to learn whether it sends PINGs.
 //!
-//! Such a client closes the connection if it gets no answer, and its first PING may come after
-//! megabytes of earlier data. Other clients must not get a PONG while their data wait: if the
-//! program has ended, its kernel would drop all unsent data as soon as something arrives.
+//! A client that sends PINGs closes the connection if it gets no answer, and its first PING may be
+//! queued behind megabytes of data. Other clients must not get a PONG while their data waits: if
+//! the program has exited, its kernel drops all unsent data as soon as anything arrives.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,28 +16,29 @@ use crate::driver::Driver;
 use crate::zmtp::CloseReason;
 use crate::zmtp::intake::{Read, Scanned};
 
-/// When a paused client is first checked, counted from its connection.
+/// When a paused client is first checked, counted from the time at which it connected.
 const FIRST_CHECK: Duration = Duration::from_millis(1600);
 
-/// How much later each check is than the one before, in tenths. By default, libzmq waits for an
-/// answer as long as its PINGs are apart. So one check falls between the first PING and the end of
-/// the connection.
+/// The factor, in tenths, by which each check is later than the previous check. By default, libzmq
+/// waits one PING interval for an answer. So with a factor below 2, one check falls between the
+/// first PING and the client's timeout.
 const LATER: u32 = 18;
 
-/// A check reads the data that has arrived and this much more, which the client's kernel may hold.
+/// A check reads the data that has arrived, plus this many bytes that may still wait in the
+/// client's kernel.
 const CHECK_BYTES: usize = 3 << 20;
 
 /// The data that was read ahead from one client.
 pub(super) struct Ahead<'a> {
     driver: &'a Driver,
     waiting: VecDeque<(Scanned, usize)>,
-    /// The bytes of an incomplete message after them.
+    /// The size of the incomplete message that follows the data in `waiting`.
     partial: usize,
     since: Instant,
     next_check: Duration,
     /// Bytes that the current check may still read.
     left: usize,
-    /// No more checks are necessary.
+    /// Whether the checks have ended, or were never needed.
     over: bool,
 }
 
@@ -70,7 +71,7 @@ impl<'a> Ahead<'a> {
         self.driver.ahead.set(others + bytes);
     }
 
-    /// Starts a check when it is time.
+    /// Starts a check if one is due. `arrived` is the number of bytes that wait in the socket.
     pub(super) fn tick(&mut self, arrived: usize) {
         if self.since.elapsed() >= self.next_check {
             self.next_check = self.next_check * LATER / 10;
@@ -115,13 +116,15 @@ impl Session<'_> {
                 let bytes = data.len();
                 self.scan(data)?;
                 let mut scanned = std::mem::take(&mut self.scanned);
-                // Otherwise a small message would keep a whole buffer that no limit counts.
+                // Without compaction, a small message would keep a whole buffer alive, which no
+                // limit counts.
                 scanned.chunk = compact(&scanned.chunk);
                 self.ahead.push(scanned, bytes);
             }
             Ok(Read::Blocked) => {}
             Ok(Read::More) => self.hold.update(self.pipe.incomplete(), false),
-            // The end of the connection is found again after the waiting data.
+            // A later read finds the end of the connection again, after the waiting data has been
+            // processed.
             Ok(Read::Closed) | Err(_) => self.ahead.end(),
         }
         self.ahead.set_partial(self.pipe.incomplete().0);

@@ -7,7 +7,8 @@ use zmesh_core::mesh::Time;
 
 use crate::driver::Driver;
 
-/// It may ring early, because setting it again for each later deadline would cost more.
+/// A timer that may fire early, because resetting it each time the deadline moves later would cost
+/// more than a spurious wake-up.
 pub(super) struct Alarm {
     timer: Pin<Box<Sleep>>,
     at: Time,

@@ -74,8 +74,8 @@ impl Session<'_> {
         }
     }
 
-    /// Reports requests that cannot be answered on a closing connection. A requester at an endpoint
-    /// gets no error, so only the log shows them.
+    /// Logs requests that cannot be answered because their connection closes. A requester at an
+    /// endpoint gets no error, so only the log shows the loss.
     pub(super) fn report_unanswered(&self) {
         if matches!(self.kind, ClientKind::Requester { .. }) && self.driver.should_log("unanswered")
         {
@@ -84,8 +84,8 @@ impl Session<'_> {
         }
     }
 
-    /// Whether its messages are this node's to publish. Closes the connection, with all that waits
-    /// in it, if another node has taken the endpoint over.
+    /// Whether this node may publish the client's messages. If another node has taken over the
+    /// endpoint, closes the connection and discards the messages that wait in it.
     pub(super) fn has_turn(&self) -> bool {
         let Some(address) = &self.contested else {
             return true;
@@ -101,18 +101,19 @@ impl Session<'_> {
         may_publish == Some(true)
     }
 
-    /// Whether the core has given up a connection whose request the program may not have read. It
-    /// ends after its last byte. A paused program accepts no new ones, which limits their number.
+    /// Whether the core has given up this connection, although the program may not have read the
+    /// request on it. The connection then stays open until its last byte is sent. A paused program
+    /// accepts no new connections, so these cannot pile up.
     pub(super) fn is_finishing(&self) -> bool {
         self.handle.closing.get()
             && self.handle.refused.get().is_none()
             && self.replies_before == Some(self.handle.received_messages.get())
     }
 
-    /// Lets the endpoint open its next connection while this one stays.
+    /// Lets the endpoint open its next connection while this connection stays open.
     pub(super) fn ask_for_successor(&mut self) {
         if let Some(successor) = self.successor.take() {
-            // An error means that the node ends.
+            // An error means that the node is stopping.
             let _ = successor.send(());
         }
     }
@@ -154,7 +155,8 @@ pub(super) fn report_disconnected(driver: &Driver, peer: Peer, reason: CloseReas
     }
 }
 
-/// A subscription of the node. A publisher sends nothing before it gets one.
+/// Encodes a subscription that the node sends to a publisher. A publisher sends nothing until it
+/// has received a subscription.
 pub(super) fn subscription(minor: u8, prefix: &str) -> Bytes {
     if minor == 0 {
         return message(&[[b"\x01", prefix.as_bytes()].concat()]).into();

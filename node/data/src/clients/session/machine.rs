@@ -10,7 +10,8 @@ use crate::driver::Taken;
 use crate::zmtp::CloseReason;
 
 impl Session<'_> {
-    /// Passes an input. Fails if the connection must be closed.
+    /// Passes an input to the `Connection`, and executes its outputs. Fails if the connection must
+    /// be closed.
     pub(super) fn tell(&mut self, input: Input) -> Result<(), CloseReason> {
         self.driver.read(|core| {
             let facts = Facts {
@@ -60,7 +61,7 @@ impl Session<'_> {
                 }
             }
         });
-        // The outputs can have queued more, which a half-close must not cut off.
+        // The core's outputs may have queued more messages, which a half-close must not cut off.
         taken.is_all &= driver.woken_clients.get() == woken;
 
         if taken.is_any {
@@ -73,7 +74,7 @@ impl Session<'_> {
         Ok(taken)
     }
 
-    /// Whether this side of the connection has ended.
+    /// Whether the node has closed its sending side of the connection.
     pub(super) fn half_closed(&self) -> bool {
         self.connection.borrow().is_half_closed()
     }

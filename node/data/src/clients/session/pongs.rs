@@ -14,10 +14,11 @@ use crate::zmtp::{CloseReason, heartbeat};
 /// does not know.
 pub(super) const HELD_PONG_EVERY: Duration = Duration::from_millis(100);
 
-/// Longer than the time between two PINGs of `zmesh-client`, and shorter than its patience.
+/// How often a client gets a PONG while its PINGs wait behind its data. This is longer than the
+/// PING interval of `zmesh-client`, and shorter than its timeout.
 const UPLOAD_PONG_EVERY: Duration = Duration::from_millis(1500);
 
-/// The data of a PING with a number: its time to live, and a u64.
+/// The size of a numbered PING's data: the time to live, followed by a `u64`.
 const NUMBERED_PING_BYTES: usize = 10;
 
 impl Session<'_> {
@@ -30,7 +31,8 @@ impl Session<'_> {
 
     /// Answers PINGs of a client that the node does not read at the moment.
     pub(super) fn answer_held(&mut self) -> Result<(), CloseReason> {
-        // Its requests have no deadline, so it may never be read again.
+        // The client's requests have no deadline, so the node may never read from it again. Check
+        // for a closed connection here instead.
         let is_requester = matches!(self.kind, ClientKind::Requester { .. });
         if (is_requester || self.responds_at.is_some()) && self.pipe.peer_has_ended() {
             return Err(CloseReason::PeerClosed);
@@ -43,8 +45,9 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// On a slow line, PINGs wait behind the data. A client that numbers them awaits its last PONG
-    /// before it exits, so further ones cannot make its kernel drop unsent data.
+    /// Sends unrequested PONGs, because on a slow line PINGs wait behind the client's data. A
+    /// client that numbers its PINGs awaits its last PONG before it exits, so extra PONGs cannot
+    /// make its kernel drop unsent data.
     pub(super) fn answer_upload(&mut self) {
         let is_due = |at: Instant| at.elapsed() >= UPLOAD_PONG_EVERY;
         if self.answered_at.is_some_and(is_due) && self.send_pong(&[]) {
@@ -52,7 +55,7 @@ impl Session<'_> {
         }
     }
 
-    /// Returns whether it was queued. A client that does not read its PONGs gets no more of them.
+    /// Returns whether the PONG was queued. A client that does not read its PONGs gets no more.
     fn send_pong(&mut self, data: &[u8]) -> bool {
         let is_open = self.pipe.has_room() && !self.half_closed() && !self.pipe.peer_has_ended();
         if is_open {

@@ -17,14 +17,16 @@ use crate::zmtp::frames::{FrameError, Span, command_parts};
 use crate::zmtp::intake::{Read, Scanned};
 use crate::zmtp::{CloseReason, heartbeat};
 
-/// A read forms one record for each partition of its topics with one order. From so many on, the
-/// records cost more than their messages, and larger reads make them fewer.
+/// On ordered topics, the messages of one read form one record for each partition. From this many
+/// records on, their overhead costs more than the messages, so the node uses larger reads to form
+/// fewer records.
 const MANY_RECORDS: u64 = 64;
 
-/// The size of such a read. The origin needs some milliseconds for it.
+/// The size of these larger reads. The origin needs a few milliseconds to process this much.
 const BACKLOG_BYTES: usize = 2 << 20;
 
-/// A finding names one pattern, so a few short ones for each connection are enough.
+/// A finding names only one wildcard pattern, so remembering a few short patterns for each
+/// connection is enough.
 const MAX_WILDCARDS: usize = 8;
 const MAX_WILDCARD_BYTES: usize = 128;
 
@@ -166,12 +168,13 @@ impl Session<'_> {
         let has_messages = !spans.is_empty();
         self.tell(connection::Input::Received { has_messages })?;
 
-        // The list of positions is reused; the bytes are not kept.
+        // The next read reuses the vector of spans, but not the bytes that they refer to.
         self.scanned.spans = spans;
         Ok(())
     }
 
-    /// Removes a publisher's first message if it says that the program gets notices.
+    /// Removes a publisher's first message if it is `$zmesh.notices`, which says that the program
+    /// gets notices over another connection.
     fn take_notices(&mut self, chunk: &[u8], spans: &mut Vec<Span>) -> Result<(), CloseReason> {
         let is_command = |it: &Span| it.frames == 1 && it.topic(chunk) == b"$zmesh.notices";
         let is_own = self.kind == ClientKind::Publisher && self.endpoint.is_none();
@@ -182,7 +185,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Whether this is a packet of a node that has the client port as its seed.
+    /// Whether the message is a gossip packet, from a node that has the client port as its seed by
+    /// mistake.
     fn is_gossip(&self, chunk: &[u8], span: &Span) -> bool {
         let packet = span.topic(chunk);
         if self.kind != ClientKind::Dealer || span.frames > 1 || packet.len() > MAX_PACKET_IN {
@@ -228,8 +232,9 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Remembers for a finding whether the client subscribes to a pattern. A separator must precede
-    /// the wildcard, because a binary prefix can end with any byte.
+    /// Records whether the client subscribes to a wildcard pattern, so that a finding can report
+    /// it. The wildcard must stand alone or follow a separator, because a binary prefix can end
+    /// with any byte.
     fn note_wildcard(&self, prefix: &[u8], is_subscribed: bool) {
         let is_pattern = matches!(
             prefix,

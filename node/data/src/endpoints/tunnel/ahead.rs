@@ -10,7 +10,8 @@ use crate::zmtp::intake::ARENA_BYTES;
 /// Twice the largest send buffer that Linux gives a socket by default.
 const MAX_BYTES: usize = 8 << 20;
 
-/// Invariant: `used` is the capacity of all such buffers of the node. An empty one has none.
+/// Invariant: `used` is the total capacity of all `Ahead` buffers of the node. An empty buffer has
+/// no capacity.
 pub(super) struct Ahead<'a> {
     bytes: VecDeque<u8>,
     used: &'a Cell<usize>,
@@ -26,7 +27,7 @@ impl<'a> Ahead<'a> {
         self.bytes.is_empty()
     }
 
-    /// How many more bytes fit, if all connections share this budget.
+    /// How many more bytes fit into this buffer. All connections share `budget`.
     pub(super) fn room(&self, budget: usize) -> usize {
         let most = self.bytes.capacity() + budget.saturating_sub(self.used.get());
         let most = most.min(MAX_BYTES).checked_ilog2().map_or(0, |it| 1 << it);

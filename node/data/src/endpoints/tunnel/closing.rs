@@ -1,8 +1,8 @@
-//! Decides when a connection of a removed tunnel closes. It waits for a pause, in which a close
-//! loses nothing.
+//! Decides when a connection of a removed tunnel closes. The connection waits for a pause in its
+//! traffic, because closing then loses nothing.
 //!
-//! A program can return only after its node has stopped. So a leaving node keeps its quiet
-//! connections while it waits for a busy one.
+//! A program can reconnect only after its node has stopped. So a leaving node keeps its quiet
+//! connections open while it waits for a busy connection.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -14,21 +14,24 @@ use crate::endpoints::REMOVAL_TIMEOUT;
 /// How often a connection checks its host and its settings.
 pub(super) const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// Others wait for a connection after so many checks without a pause. A heartbeat causes fewer.
+/// After this many checks in a row without a pause, a connection counts as busy, and the other
+/// connections wait for it. A heartbeat alone does not reach this number.
 const BUSY_CHECKS: u32 = 2;
 
-/// Each check of a busy connection keeps the others until a little after its next one.
+/// How long each check of a busy connection keeps the other connections open: until shortly after
+/// its next check.
 const KEEP_FOR: Duration = Duration::from_millis(750);
 
-/// Kept connections get this time to find a pause before all are cut.
+/// The connections that were kept open get this much time to find a pause before all connections
+/// are cut.
 const LAST_CHANCE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tunnel {
     Open,
-    /// A reload has removed it.
+    /// A reload has removed the tunnel.
     Removed,
-    /// Its node drains.
+    /// The tunnel's node is draining.
     Leaving,
 }
 
@@ -58,6 +61,7 @@ impl<'a> Closing<'a> {
         if self.busy_checks == BUSY_CHECKS {
             self.busy_until.set(now + KEEP_FOR);
         }
+
         if tunnel == Tunnel::Open {
             return false;
         }
@@ -73,7 +77,8 @@ impl<'a> Closing<'a> {
 mod tests {
     use super::*;
 
-    /// The checks after the removal at which a connection with heartbeats and a busy one close.
+    /// Returns at which check after the removal each of two connections closes. The first carries
+    /// only heartbeats, and the second is busy.
     fn closes(tunnel: Tunnel, busy_checks: u32) -> [Option<u32>; 2] {
         let busy_until = Cell::default();
         let (mut both, mut closed) = ([(); 2].map(|()| Closing::new(&busy_until)), [None; 2]);

@@ -26,15 +26,18 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(2))
     .with_retries(5);
 
-/// How long a program may keep a closed connection after its host has all bytes. If the node
-/// closed its socket first, a reset could discard them.
+/// How long a program may keep its socket open after the tunnel connection has closed and the
+/// program's host has acked all bytes. If the node closed its own socket first, a reset could
+/// discard those bytes.
 const LINGER: Duration = Duration::from_secs(5);
 
-/// A program may finish a write before it reads the last bytes of a peer that is gone. If it only
-/// writes on, it gets an error. The limit includes what was read ahead or waited in sockets.
+/// How many bytes are discarded for a peer that is gone. A program may need to finish a write
+/// before it reads the peer's last bytes, but a program that only keeps writing must get an error.
+/// The limit includes the bytes that were read ahead or waited in sockets.
 const MAX_DISCARDED_BYTES: usize = 16 << 20;
 
-/// After a longer read, more bytes may have waited for room in the socket.
+/// After a read of at least this size, the socket stays marked as readable, because more bytes may
+/// have been waiting for room in it.
 const BACKLOG_BYTES: usize = 16 << 10;
 
 /// How many reads ahead of the credit one connection may do before others get their turn.
@@ -43,14 +46,14 @@ const READS_PER_TURN: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Writing {
     Open,
-    /// All bytes and the end are written.
+    /// All bytes are written, and the socket is shut down for writing.
     Ended,
     /// The program is gone. What it has sent before is still read.
     Failed,
 }
 
-/// Invariant: it ends only after the program's last byte, unless the other end has closed or
-/// only writes.
+/// Invariant: the connection ends only after the program's last byte, unless the other end has
+/// closed or only writes.
 struct Connection<'a> {
     driver: &'a Driver,
     id: TunnelId,
@@ -68,7 +71,7 @@ struct Connection<'a> {
 
 pub(super) fn configure(stream: &Stream) {
     if let Some(tcp) = stream.as_tcp() {
-        // These fail only for a broken connection, which the first read finds.
+        // These calls fail only for a broken connection, which the first read detects.
         let _ = tcp.set_nodelay(true);
         let _ = stream.socket().set_tcp_keepalive(&KEEPALIVE);
     }
@@ -167,12 +170,13 @@ impl Connection<'_> {
         read
     }
 
-    /// Empties the socket before a write. If the program has ended, the write makes its host
-    /// discard all that it has not sent yet.
+    /// Empties the socket before a write. If the program has exited, the write makes the program's
+    /// host discard all data that it has not sent yet.
     async fn read_ahead(&mut self) {
         let budget = self.driver.tunnel(|it| it.budget());
         let mut reads = 0;
-        // The next read finds an end or a broken connection again.
+        // An end of the stream or an error can be ignored here, because the next read finds it
+        // again.
         while let room @ 1.. = self.ahead.room(budget)
             && let Ok(Read::Data(bytes)) = self.receive(room)
         {
@@ -222,7 +226,8 @@ impl Connection<'_> {
                 count
             }
             Some(Err(error)) if error.kind() == WouldBlock => return 0,
-            // These are discarded: the other program may not read before it has finished a write.
+            // Discard the bytes, so that the program at the other end does not block. It may not
+            // read until it has finished its write.
             _ => {
                 let _ = self.stream.socket().shutdown(Shutdown::Write);
                 self.writing = Writing::Failed;

@@ -1,7 +1,8 @@
 //! Finds a tunnel that connects to its own bound end, which would open connections for ever.
 //!
-//! Equal addresses prove nothing, because nodes can have networks of their own. So the client's
-//! node describes each connection, and the server's node refuses those that it has dialed itself.
+//! Equal addresses prove nothing, because nodes can be in separate networks. So the client's node
+//! sends a fingerprint of each connection, and the server's node refuses the connections that it
+//! has dialed itself.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +13,7 @@ use crate::zmtp::stream::Stream;
 pub(super) const LOOP: &str = "the tunnel connects to its own bound end: on the server's host, \
                                give bind another address than connect";
 
-/// A text that is the same at both sockets of a connection.
+/// A text that identifies a connection, and is the same at both of its ends.
 pub(super) fn fingerprint(
     driver: &Driver,
     name: &str,
@@ -23,7 +24,7 @@ pub(super) fn fingerprint(
     Some(format!("{name} {} {ends}", driver.me.host))
 }
 
-/// The client and the server.
+/// Describes the client's end of a connection, followed by the server's end.
 fn ends(stream: &Stream, is_dialed: bool) -> io::Result<String> {
     let tcp = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port());
     Ok(match (stream, is_dialed) {

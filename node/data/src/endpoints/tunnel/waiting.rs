@@ -1,5 +1,5 @@
-//! Holds a new client until its server is there. Some libraries try again while TCP refuses them,
-//! but give up if an accepted connection closes.
+//! Holds a new client until its server is available. Some libraries retry while their TCP
+//! connection is refused, but give up if an accepted connection closes.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use super::{NO_SERVER, admits, name_of, report};
 use crate::driver::{Driver, EndpointState};
 use crate::zmtp::stream::{Peer, Stream, has_ended};
 
-/// As often as a ZeroMQ socket tries.
+/// The interval at which a ZeroMQ socket reconnects by default.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Returns a connection that the server's node has answered. The client's bytes stay in its socket
-/// until then, so that each attempt begins with the first one.
+/// Returns a tunnel connection that the server's node has answered. The client's bytes stay in its
+/// socket until then, so that each attempt starts from the first byte.
 pub(super) async fn for_server(
     driver: &Driver,
     tunnel: &EndpointState,
@@ -51,7 +51,7 @@ async fn is_answered(driver: &Driver, tunnel: &EndpointState, id: TunnelId) -> b
             Some(status) if !status.is_closed && !tunnel.is_removed.get() => {}
             _ => break false,
         }
-        // The removal of a tunnel wakes nobody.
+        // The timeout is necessary because the removal of a tunnel does not wake this task.
         let _ = timeout(CHECK_EVERY, wake.notified()).await;
     };
     driver.tunnels.unregister(id);

@@ -22,7 +22,8 @@ pub(super) struct Answer {
     fields: Vec<(String, String)>,
 }
 
-/// Why there is no answer. Each text follows the name of the server.
+/// Why there is no answer. Each error text completes a sentence that begins with the name of the
+/// server.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AskError {
     #[error("does not answer in time")]
@@ -47,7 +48,8 @@ pub(super) async fn ask(
         let mut header = Vec::new();
         for _ in 0..MAX_HEADER_BYTES {
             header.push(stream.read_u8().await?);
-            // Most other protocols show in the first byte, and may never end a line.
+            // Also parse after the first byte: it reveals most other protocols, which may never end
+            // a line.
             if (header.len() == 1 || header.ends_with(b"\n"))
                 && let Some(answer) = Answer::parse(&header)?
             {
@@ -77,9 +79,10 @@ impl Answer {
         }
 
         let status = response.code.and_then(|it| StatusCode::from_u16(it).ok());
-        let fields = response.headers.iter().map(|it| {
-            let value = String::from_utf8_lossy(&it.value[..it.value.len().min(MAX_VALUE_BYTES)]);
-            (it.name.to_ascii_lowercase(), printable(&value))
+        let fields = response.headers.iter().map(|field| {
+            let value =
+                String::from_utf8_lossy(&field.value[..field.value.len().min(MAX_VALUE_BYTES)]);
+            (field.name.to_ascii_lowercase(), printable(&value))
         });
         Ok(Some(Self {
             status: status.ok_or(AskError::NotHttp)?,

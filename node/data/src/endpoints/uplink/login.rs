@@ -1,4 +1,4 @@
-//! Limits the logins that a proxy refuses, because many refusals lock an account.
+//! Limits login attempts at a proxy that refuses them, because many refusals lock an account.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,8 +15,8 @@ const PAUSE: Duration = Duration::from_secs(5 * 60);
 const PAUSE_NOTICE: &str =
     "To avoid locking the account, the edge tries again only after 5 minutes or a reload";
 
-/// The same after the first refusal of a password that has worked. The proxy may just have lost its
-/// directory of users, and the uplink's sessions can resume for 30 s.
+/// The pause after the first refusal of a password that has worked before. The proxy may just have
+/// lost its user directory, and the uplink's sessions can resume for 30 s.
 const SHORT_PAUSE: Duration = Duration::from_secs(20);
 const SHORT_PAUSE_NOTICE: &str = "This password has worked before, so the edge tries again in 20 s";
 
@@ -24,10 +24,11 @@ const SHORT_PAUSE_NOTICE: &str = "This password has worked before, so the edge t
 /// but take far longer to report a dead host.
 const TURN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the proxy has said to the logins of earlier rounds.
+/// How the proxy has answered the logins of earlier rounds.
 #[derive(Debug, Default)]
 pub(super) struct Logins {
-    /// The password of the latest uplink, until the proxy refuses a login.
+    /// The password with which the latest uplink was opened. Cleared when the proxy refuses a
+    /// login.
     accepted: Option<Password>,
     pause: Option<Pause>,
 }
@@ -43,7 +44,7 @@ impl Logins {
         self.accepted = password;
     }
 
-    /// Begins a pause. Returns the `error` with the time of the next attempt.
+    /// Begins a pause. Returns `error`, extended by a sentence that says when the edge tries again.
     pub(super) fn note_refused(
         &mut self,
         password: Option<&Password>,

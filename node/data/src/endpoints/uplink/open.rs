@@ -47,7 +47,7 @@ const HUB_GIVES_UP: Duration = Duration::from_secs(5);
 
 /// A connection after its handshake.
 pub(super) struct Opened {
-    /// Whether it uses neither a proxy nor WSS.
+    /// Whether the connection uses neither a proxy nor WSS.
     pub(super) is_direct: bool,
     stream: Transport,
     peer: SocketAddr,
@@ -72,7 +72,8 @@ impl Opened {
     }
 }
 
-/// The connection has no probes of TCP, which would double the idle traffic of its pings.
+/// Connects to a hub node, and completes the handshake. TCP keepalive stays off, because its probes
+/// would double the idle traffic of the uplink's own pings.
 pub(super) async fn open(target: Target, routes: Arc<Routes>) -> Result<Opened, Failure> {
     let (stream, peer) = routes.connect(target).await?;
     let may_be_filtered = routes.settings.proxy.is_some() && !stream.is_websocket();
@@ -143,7 +144,8 @@ async fn shake_hands(
     })
 }
 
-/// A wrong port fails a handshake like a wrong key. But only a client port also answers HTTP.
+/// Returns an explanation if the target is not a client port. A wrong port and a wrong key fail the
+/// handshake in the same way, but only a client port also answers HTTP.
 async fn wrong_port(target: Target, routes: &Routes) -> Option<&'static str> {
     let mut stream = routes.connect_tcp(target).await.ok()?;
     stream

@@ -1,5 +1,5 @@
-//! Tries the addresses of the hub while the edge is online. An uplink can last for weeks, and would
-//! hide that no new one could be opened.
+//! Probes the addresses of the hub while the edge is online. An uplink can last for weeks, and
+//! would otherwise hide that a new uplink could not be opened.
 //!
 //! A probe ends after the handshake, so it opens no session.
 
@@ -18,16 +18,17 @@ use super::route::{Routes, first_hops};
 use super::{holds, summarize};
 use crate::driver::{DrainPhase, Driver};
 
-/// One probe follows the other after this many pings, an hour by default. With a proxy and TLS, a
-/// probe takes the bytes of about 50 pings.
+/// The time between two probes, in ping intervals: an hour by default. With a proxy and TLS, a
+/// probe costs as many bytes as about 50 pings.
 const PINGS_BETWEEN: u32 = 800;
 
-/// An address that has failed is tried again after this many pings, five minutes by default. The
+/// The time until a failed address is tried again, in ping intervals: five minutes by default. The
 /// time doubles with each failure, up to [`PINGS_BETWEEN`].
 const PINGS_BEFORE_RETRY: u32 = 67;
 
-/// A node of the hub may be restarting, so an address counts as broken only if it has failed for
-/// this many pings, unless a certificate or a login was refused. That takes three probes.
+/// A node of the hub may just be restarting, so an address counts as broken only after it has
+/// failed for this many ping intervals. That takes three probes. A refused certificate or login
+/// counts at once.
 const PINGS_UNTIL_BROKEN: u32 = 2 * PINGS_BEFORE_RETRY;
 
 /// How often a node that has no uplink checks whether it has one now.
@@ -37,8 +38,8 @@ const OFFLINE_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Probes {
     routes: Vec<Route>,
-    /// No probe follows a refused login, because many refusals lock an account. A reload or a new
-    /// uplink ends that.
+    /// Stops all probes after a refused login, because many refusals lock an account. A reload or a
+    /// new uplink clears this flag.
     is_login_refused: bool,
 }
 
@@ -59,7 +60,8 @@ struct Failing {
 impl Failing {
     fn error(&self) -> String {
         match self.last.cause {
-            // Unlike an edge that is offline, the probes do not try that login again by themselves.
+            // A reload is necessary: unlike an offline edge, the probes do not retry a refused
+            // login by themselves.
             Cause::WrongLogin => format!("{}, and reload", self.last.text),
             _ => self.last.text.clone(),
         }

@@ -11,7 +11,8 @@ use super::failure::{Cause, Failure};
 use super::http::{Answer, AskError, ask};
 use crate::settings::{Password, ProxyUrl};
 
-/// After this, the stream leads to `hub`, which is `HOST:PORT`. The proxy resolves that name.
+/// Asks the proxy to connect `stream` to `hub`, which has the form `HOST:PORT`. The proxy resolves
+/// the host name.
 pub(super) async fn connect(
     stream: &mut TcpStream,
     proxy: &ProxyUrl,
@@ -24,6 +25,7 @@ pub(super) async fn connect(
         let login = BASE64_STANDARD.encode([user, b":", password.reveal().as_bytes()].concat());
         request += &format!("Proxy-Authorization: Basic {login}\r\n");
     }
+
     let Failure { cause, text } = match ask(stream, &(request + "\r\n"), patience).await {
         Ok(answer) if answer.status.is_success() => return Ok(()),
         Ok(answer) => explain(&answer, proxy.user.is_some()),
@@ -35,7 +37,8 @@ pub(super) async fn connect(
     Err(cause.with(format!("the proxy {} {text}", proxy.server.address)))
 }
 
-/// Repeats no text of the answer, because error pages can quote the request with its password.
+/// Explains an error answer without quoting any of its text, because error pages can echo the
+/// request, including its password.
 fn explain(answer: &Answer, has_user: bool) -> Failure {
     let schemes = String::from_iter(answer.values("proxy-authenticate")).to_lowercase();
     let (cause, problem, remedy) = match answer.status.as_u16() {

@@ -1,4 +1,5 @@
-//! The way to one address of the hub: TCP, then a proxy if one is set, and WSS for a URL.
+//! The route to one address of the hub: TCP, then the proxy if one is set, and then WSS if the
+//! address is a URL.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,8 +16,8 @@ use super::{proxy, wss};
 use crate::settings::{Certificates, HubUrl, Trust, Uplink};
 use crate::zmtp::transport::Transport;
 
-/// The routes to all addresses of the hub, for one round of attempts. So each round uses the
-/// current keys, password and certificates.
+/// The routes to all addresses of the hub. They are built anew for each round of attempts, so that
+/// each round uses the current keys, password and certificates.
 pub(super) struct Routes {
     pub(super) settings: Uplink,
     pub(super) handshake_timeout: Duration,
@@ -94,7 +95,8 @@ impl Routes {
         }
     }
 
-    /// CONNECT, TLS and the upgrade take up to two round trips each.
+    /// The timeout of each step. CONNECT, TLS and the WebSocket upgrade take up to two round trips
+    /// each.
     fn step_timeout(&self) -> Duration {
         self.handshake_timeout.saturating_mul(2)
     }

@@ -26,7 +26,8 @@ const PASS_HEADERS: &str = "check the URL's path, and let the ingress and any pr
 const INSPECTING_PROXY: &str =
     "If the proxy inspects TLS, it can be the cause: check its log, and let it pass WebSockets";
 
-/// `patience` applies to each of the two steps.
+/// Performs the TLS handshake and the WebSocket upgrade. `patience` is the timeout of each of the
+/// two steps.
 pub(super) async fn connect(
     stream: TcpStream,
     url: &HubUrl,
@@ -38,6 +39,7 @@ pub(super) async fn connect(
     let secured = timeout(patience, secured).await;
     let secured = secured.unwrap_or_else(|late| Err(late.into()));
     let mut stream = secured.map_err(|error| explain_tls(&error, settings.ca.is_some()))?;
+
     let key = generate_key();
     let path = &url.path;
     let host = url.host();
@@ -50,6 +52,7 @@ pub(super) async fn connect(
     let answer = answer.map_err(|error| {
         format!("the ingress {error}: check its log, and its route to the hub's client port")
     })?;
+
     let has = |name, value: &str| answer.values(name).any(|it| it == value);
     let is_upgraded = answer.status == StatusCode::SWITCHING_PROTOCOLS
         && has("sec-websocket-accept", &derive_accept_key(key.as_bytes()))
