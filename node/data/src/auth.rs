@@ -23,13 +23,14 @@ use crate::keys::PublicKey;
 use crate::settings::{ANY_CLIENT, ClientRule, Endpoint, PlainClients, Role, Security};
 use crate::zmtp::handshake::{Keys, Policy};
 
-/// The first byte of an encrypted gossip packet. Others begin with their version, a small number.
+/// The first byte of an encrypted gossip packet. A plain packet begins with its version, which is a
+/// small number.
 const SEALED: u8 = 0xFF;
 
 /// The bytes before an encrypted packet: [`SEALED`], the nonce and the tag.
 pub(crate) const SEALED_BYTES: usize = 1 + 24 + 16;
 
-/// The purposes of derived keys: for gossip packets, and for the HTTP API.
+/// The context strings for deriving keys: for gossip packets, and for the HTTP API's passwords.
 const FOR_GOSSIP: &str = "zmesh gossip packets 1";
 const FOR_READERS: &str = "zmesh read-only password 1";
 const FOR_HTTP: &str = "zmesh HTTP token 1";
@@ -45,7 +46,7 @@ pub struct Guard {
     boxes: Vec<SecretBox>,
     token_keys: Vec<ring::hmac::Key>,
     link_tls: OnceLock<Option<LinkTls>>,
-    /// By the name of the client.
+    /// The client rules, by the name of their client.
     rules: BTreeMap<String, Arc<ClientRule>>,
     /// When each key of the mesh was last used, in seconds since 1970; 0 if not since the start.
     used: BTreeMap<PublicKey, AtomicU64>,
@@ -54,9 +55,9 @@ pub struct Guard {
 /// Why a gossip packet is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Closed {
-    /// It is not encrypted.
+    /// The packet is not encrypted.
     Plain,
-    /// It is encrypted with a key that this node does not have.
+    /// The packet is encrypted with a key that this node does not have.
     OtherKey,
 }
 
@@ -73,7 +74,7 @@ impl Guard {
         let boxes = keys.map(|key| SecretBox::new(key.derive(FOR_GOSSIP)));
         let token_keys = settings.keys.iter().map(token_key);
 
-        // Of two rules with one name, the first applies.
+        // If two rules have the same name, the first one applies.
         let rules = settings.expanded_rules().into_iter().rev();
         Self {
             boxes: boxes.collect(),
@@ -85,7 +86,8 @@ impl Guard {
         }
     }
 
-    /// Creates a guard with new settings, which keeps the times of keys' last uses.
+    /// Creates a guard with new settings, and carries over the time at which each key was last
+    /// used.
     pub fn changed(&self, settings: Security) -> Self {
         let changed = Self::new(settings);
         for (key, at) in self.last_uses() {
@@ -115,7 +117,7 @@ impl Guard {
         !self.settings.keys.is_empty()
     }
 
-    /// Whether connections must be encrypted, as the field `encryption` of a node's report says it.
+    /// Whether connections must be encrypted: the value of `encryption` in the node's report.
     pub fn encryption(&self) -> &'static str {
         let refuses_plain = matches!(
             self.settings.plain_clients,
@@ -131,7 +133,7 @@ impl Guard {
         }
     }
 
-    /// Whether this is a key of the mesh, as this node knows them now.
+    /// Whether this is one of the mesh's keys in this node's current settings.
     pub(crate) fn is_of_mesh(&self, key: &PublicKey) -> bool {
         self.settings.keys.iter().any(|own| own.public == *key)
     }
@@ -148,8 +150,8 @@ impl Guard {
         clients.get(key).map(String::as_str)
     }
 
-    /// The permissions of the client with this key; `None` if everything is allowed, as with the
-    /// key of the mesh. A client without a key has no name.
+    /// The permissions of the client with this key. `None` means that everything is allowed, as it
+    /// is for the key of the mesh. A client without a key counts as unnamed.
     pub(crate) fn rule(&self, key: Option<&PublicKey>) -> Option<Arc<ClientRule>> {
         if key.is_some_and(|key| self.is_of_mesh(key)) {
             return None;
@@ -182,7 +184,7 @@ impl Guard {
         let is_known =
             key.is_some_and(|key| self.is_of_mesh(key) || self.client_name(key).is_some());
         match endpoint.and_then(|it| it.client.as_ref()) {
-            // After a reload, the rule can go before its endpoint does.
+            // A reload can remove a rule before it removes the endpoint that uses the rule.
             Some(name) if connects || !is_known => {
                 let rule = self.rules.get(name).cloned();
                 rule.or_else(|| Some(Arc::new(ClientRule::nothing(name))))
@@ -202,7 +204,7 @@ impl Guard {
         }
     }
 
-    /// The conditions for nodes that connect.
+    /// The handshake policy for nodes that connect.
     pub fn for_nodes<'a>(&'a self, accepts: &'a dyn Fn(&PublicKey) -> bool) -> Policy<'a> {
         Policy {
             keys: &self.settings.keys,
@@ -216,7 +218,7 @@ impl Guard {
         self.is_of_mesh(key)
     }
 
-    /// The conditions for a client at this address.
+    /// The handshake policy for a client at this address.
     pub(crate) fn for_clients<'a>(
         &'a self,
         peer: IpAddr,
@@ -234,7 +236,7 @@ impl Guard {
         !self.is_closed() || self.settings.plain_nodes
     }
 
-    /// Whether an existing link with this key, or without one, may stay.
+    /// Whether an existing link may stay open. `key` is `None` for an unencrypted link.
     pub fn keeps_link(&self, key: Option<&PublicKey>) -> bool {
         match key {
             Some(key) => self.accepts_node(key),
@@ -281,7 +283,7 @@ impl Guard {
         sealed
     }
 
-    /// Opens a gossip packet. Returns it, and whether it was encrypted.
+    /// Decrypts a gossip packet if necessary. Returns its content, and whether it was encrypted.
     pub fn open(&self, packet: &[u8]) -> Result<(Bytes, bool), Closed> {
         if packet.first() != Some(&SEALED) {
             return match self.takes_plain_nodes() {
@@ -306,8 +308,9 @@ impl Guard {
         Ok((content.into(), true))
     }
 
-    /// The passwords that the HTTP API accepts, first the one for requests to other nodes. There is
-    /// none while nodes without the key are accepted, because they would receive it.
+    /// The passwords that the HTTP API accepts. This node uses the first one in requests to other
+    /// nodes. The list is empty while nodes without the key are accepted, because those nodes would
+    /// receive the password.
     pub fn http_tokens(&self) -> Vec<String> {
         match &self.settings.http_token {
             _ if self.takes_plain_nodes() => Vec::new(),
@@ -366,8 +369,8 @@ mod tests {
         );
     }
 
-    /// Whether a client or node with these keys gets a connection to a node, and both understand
-    /// each other.
+    /// Whether a client or node with these keys completes the handshake with `node`, and can send
+    /// it an encrypted frame.
     fn connects(node: &Guard, keys: Keys) -> bool {
         let own = keys.own.public;
         let Ok((greeted, hello)) = client::hello(keys.own, keys.server) else {
@@ -383,8 +386,8 @@ mod tests {
         known.client == own && known.cipher.open(&mut frame[2..]).is_ok()
     }
 
-    /// In each step a SIGHUP reaches the nodes one by one, in any order. Meanwhile everybody has to
-    /// understand everybody.
+    /// In each step, a SIGHUP reaches the nodes one by one, in any order. Meanwhile, all nodes and
+    /// clients must still be able to talk to each other.
     #[test]
     fn a_key_is_replaced_in_three_steps_without_an_interruption() {
         for seed in 0..20 {

@@ -1,5 +1,5 @@
-//! The clock of the cores and of gossip. It also runs while the machine is suspended, so that they
-//! notice this. [`std::time::Instant`] does so only on Windows.
+//! The clock of the cores and of gossip. It keeps running while the machine is suspended, so that
+//! they notice the suspension. [`std::time::Instant`] keeps running only on Windows.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -39,7 +39,8 @@ pub(crate) fn thread_time() -> Duration {
     uptime()
 }
 
-/// The clocks of rustix bypass libc. They crash under Valgrind, and panic if the kernel lacks one.
+/// Reads a clock that includes suspensions. This avoids the clocks of rustix, which bypass libc:
+/// they crash under Valgrind, and panic if the kernel lacks the requested clock.
 #[cfg(unix)]
 fn with_suspensions() -> Option<Duration> {
     use nix::time::ClockId;

@@ -1,5 +1,5 @@
-//! Events of the mesh, as this node sees them. Each event is logged, counted, listed among the
-//! latest, and sent to the clients that subscribe to it.
+//! Events of the mesh, as this node sees them. Each event is logged, counted, added to the list of
+//! recent events, and sent to the clients that subscribe to it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,7 +35,7 @@ struct Latest {
 }
 
 impl Events {
-    /// Creates the events of a node. The receiver gets those for its clients.
+    /// Creates a node's events. The returned receiver gets the events to send to clients.
     pub fn new(node: &str, metrics: Metrics) -> (Self, mpsc::Receiver<Event>) {
         let (to_clients, for_clients) = mpsc::channel(WAITING);
         let events = Self {
@@ -73,7 +73,7 @@ impl Events {
         });
     }
 
-    /// Name of the node whose events these are.
+    /// The name of this node.
     pub fn node(&self) -> &str {
         &self.node
     }
@@ -95,8 +95,8 @@ impl Events {
         latest.events.iter().skip(surplus).cloned().collect()
     }
 
-    /// Numbers an event, remembers it, and passes it to clients. This is one step, so that all have
-    /// the same order.
+    /// Numbers an event, remembers it, and passes it to clients. All of this happens under one
+    /// lock, so that the numbers, the list and the clients agree on the order.
     fn remember(&self, mut event: Event) {
         let mut latest = self.lock();
         latest.seq += 1;

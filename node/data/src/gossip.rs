@@ -34,26 +34,26 @@ use crate::listen::listen;
 pub struct Settings {
     /// Name of this node.
     pub name: String,
-    /// Its cluster.
+    /// The name of its cluster.
     pub cluster: String,
     /// Number of partitions of the mesh.
     pub partitions: u32,
     /// Address to listen on.
     pub bind: IpAddr,
-    /// Its port; 0 takes a free one.
+    /// The port to listen on; 0 picks a free one.
     pub port: u16,
     /// The host that others connect to, with IPv6 addresses in brackets.
     pub host: String,
     /// Whether the node has chosen `host` itself, and may change it.
     pub is_host_automatic: bool,
-    /// The port that they connect to, if it is not the bound one.
+    /// The port that others connect to, if it differs from the bound port.
     pub advertised_port: Option<u16>,
     /// Gossip addresses to join through, and how long to wait for them.
     pub seeds: Vec<String>,
     pub join_timeout: Duration,
-    /// [`Membership::stored`] of an earlier process, or nothing.
+    /// [`Membership::stored`] of an earlier process, or empty.
     pub stored: Vec<u8>,
-    /// Its weight on the ring.
+    /// This node's weight on the ring.
     pub weight: u8,
     /// A label for where the node runs.
     pub zone: String,
@@ -65,7 +65,7 @@ pub struct Settings {
     pub versions: (u16, u16),
     /// Decides which nodes are accepted.
     pub guards: Guards,
-    /// Receives events, and has the metrics.
+    /// Receives the thread's events, and provides the metrics.
     pub events: Events,
 }
 
@@ -96,7 +96,7 @@ pub enum StartError {
     Thread(#[from] io::Error),
 }
 
-/// The running gossip thread. Dropping it stops it.
+/// The running gossip thread. Dropping this handle stops the thread.
 pub struct Gossip {
     address: String,
     me: Identity,
@@ -109,11 +109,12 @@ pub struct Gossip {
 /// Identifies this node and its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The node.
+    /// The id of the node.
     pub id: NodeId,
-    /// Start time in milliseconds since 1970. It can increase if other nodes know a later one.
+    /// The start time in milliseconds since 1970. Gossip raises it if other nodes know a later
+    /// epoch of this node.
     pub epoch: u64,
-    /// The process.
+    /// A random number that identifies the process.
     pub nonce: u64,
 }
 
@@ -134,7 +135,8 @@ pub fn start(settings: Settings) -> Result<Gossip, StartError> {
         gossip: address.clone(),
         link: settings.link,
         zone: settings.zone,
-        // Records cannot have 0. Such a node stays off the ring through its role.
+        // A member record cannot have weight 0. A node with weight 0 uses its role to stay off the
+        // ring.
         weight: settings.weight.max(1),
         versions: settings.versions,
     };
@@ -236,8 +238,8 @@ impl Gossip {
         }
     }
 
-    /// Announces that this node leaves, waits up to half a second until others know it, and ends
-    /// the thread.
+    /// Announces that this node leaves, waits up to half a second for the news to reach the others,
+    /// and ends the thread.
     pub fn stop(&mut self) {
         let Some(thread) = self.thread.take() else {
             return;

@@ -10,7 +10,7 @@
 // Writing to a pipe that nobody reads would block. The log drops lines instead.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
-// `zmesh-node` has types of these in its documented API.
+// The documented API of `zmesh-node` uses types from these two modules.
 pub mod report;
 pub mod settings;
 

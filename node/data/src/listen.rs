@@ -32,8 +32,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Creates a non-blocking listener, for a tokio runtime.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    // A restarted node takes its port again although old connections linger. On Windows the
-    // option would let two processes share the port.
+    // This lets a restarted node bind its port while old connections linger. On Windows, the option
+    // would let two processes share the port.
     #[cfg(not(windows))]
     socket.set_reuse_address(true)?;
     if matches!(address.ip(), IpAddr::V6(ip) if ip.is_unspecified()) {
@@ -45,8 +45,9 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// Fails as [`listen`] would if the port were free. UDP has the same rules for addresses and for
-/// privileged ports, and takes no port from a node.
+/// Returns the error that [`listen`] would return if the port were free. The probe binds a UDP
+/// socket: UDP has the same rules for addresses and privileged ports, and takes no port away from a
+/// node.
 pub fn probe(mut address: SocketAddr) -> io::Result<()> {
     if address.port() >= FIRST_UNPRIVILEGED_PORT {
         address.set_port(0);
@@ -57,7 +58,8 @@ pub fn probe(mut address: SocketAddr) -> io::Result<()> {
     }
 }
 
-/// A socket that listens on `::` sees IPv4 peers as `::ffff:10.0.0.8`, which nobody searches for.
+/// Converts an IPv4-mapped address to IPv4. A socket that listens on `::` sees IPv4 peers as
+/// `::ffff:10.0.0.8`, a form that nobody searches for.
 pub fn canonical(mut peer: SocketAddr) -> SocketAddr {
     peer.set_ip(peer.ip().to_canonical());
     peer
@@ -80,7 +82,8 @@ pub(crate) async fn accept(
 
 /// Waits until it makes sense to accept again.
 async fn recover(error: &io::Error, port: &'static str, metrics: &Metrics) {
-    // These mean that the client has disconnected before it was accepted. Windows reports a reset.
+    // These errors mean that the client has disconnected before it was accepted. Windows reports
+    // that as a reset.
     if !matches!(error.kind(), ConnectionAborted | ConnectionReset) {
         shortage::report(metrics, port, error);
         tokio::time::sleep(ACCEPT_PAUSE).await;

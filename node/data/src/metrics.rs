@@ -61,7 +61,8 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Creates all counters with zero. Otherwise Prometheus would not see their first increase.
+    /// Creates the counters' series with the value 0. Otherwise Prometheus would miss their first
+    /// increase.
     fn name_reasons(&self) {
         for reason in CloseReason::of_clients() {
             self.add(&CONNECTIONS_CLOSED, &[reason.name()], 0);
@@ -144,7 +145,7 @@ impl Metrics {
         }
     }
 
-    /// Removes all series of a metric whose labels change. They are then set again.
+    /// Removes all series of a metric whose labels change. The caller then sets the current ones.
     pub fn clear(&self, metric: &Metric) {
         match self.families.get(metric.name) {
             Some(Family::Counter(counters)) => counters.reset(),
@@ -169,17 +170,17 @@ impl Metrics {
         }
     }
 
-    /// A client has finished its handshake.
+    /// Counts a client that has finished its handshake.
     pub(crate) fn connection_opened(&self, socket_type: &str) {
         self.add(&CONNECTIONS_OPENED, &[socket_type], 1);
     }
 
-    /// A connection to the client address was closed.
+    /// Counts a closed connection to the client address.
     pub fn connection_closed(&self, reason: CloseReason) {
         self.add(&CONNECTIONS_CLOSED, &[reason.name()], 1);
     }
 
-    /// Closed connections by reason, without the reasons that did not happen.
+    /// The number of closed client connections for each reason that has occurred.
     pub fn closed_connections(&self) -> Vec<(&'static str, u64)> {
         let Some(Family::Counter(counters)) = self.families.get(CONNECTIONS_CLOSED.name) else {
             return Vec::new();
@@ -190,12 +191,12 @@ impl Metrics {
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
-    /// A connection to the link port was refused, or closed because of invalid data.
+    /// Counts a connection to the link port that was refused, or closed because of invalid data.
     pub(crate) fn link_refused(&self, reason: CloseReason) {
         self.add(&LINKS_REFUSED, &[reason.name()], 1);
     }
 
-    /// A connection to the gossip port was closed.
+    /// Counts a closed connection to the gossip port.
     pub(crate) fn gossip_connection_closed(&self, reason: CloseReason) {
         self.add(&GOSSIP_CLOSED, &[reason.name()], 1);
     }
@@ -230,7 +231,8 @@ pub fn cpu_time() -> Option<std::time::Duration> {
     None
 }
 
-/// The `prometheus` crate counts whole seconds, whose rate is 0 with spikes.
+/// Puts in the exact processor time. The `prometheus` crate counts whole seconds, so the rate would
+/// be 0 with occasional spikes.
 #[cfg(target_os = "linux")]
 fn with_exact_cpu_time(
     mut families: Vec<prometheus::proto::MetricFamily>,

@@ -1,7 +1,7 @@
-//! Threads that encrypt and compress beside the data thread.
+//! Threads that take encryption and compression off the data thread.
 //!
-//! A connection lends its state to one of them for one batch, and gets it back. So batches stay in
-//! order, and at most one of each connection and direction is waiting.
+//! A connection lends its state to one of these threads for one batch, and then gets it back. So
+//! batches stay in order, and each connection has at most one waiting batch per direction.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, LazyLock, Mutex};
@@ -10,15 +10,15 @@ use std::thread;
 
 use tokio::sync::oneshot;
 
-/// A smaller batch takes less time than waking another thread.
+/// The smallest batch worth offloading. A smaller one takes less time than waking another thread.
 pub(crate) const WORTHWHILE_BYTES: usize = 8 << 10;
 
-/// More threads than this would wait for the data thread.
+/// More threads than this would be idle, because the data thread could not supply enough work.
 const MOST_THREADS: usize = 8;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The queue of all threads. They start with the first batch.
+/// The job queue that all threads share. The threads start when the first batch arrives.
 static JOBS: LazyLock<Sender<Job>> = LazyLock::new(|| {
     let (sender, receiver) = channel();
     let receiver = Arc::new(Mutex::new(receiver));
@@ -52,7 +52,8 @@ impl<T: Send + 'static> Lendable<T> {
         Self::Here(Box::new(state))
     }
 
-    /// The state, unless it was lent when it was last asked for.
+    /// The state, unless it is lent. Unlike [`Self::get`], this does not check whether it has come
+    /// back.
     pub(crate) fn peek(&self) -> Option<&T> {
         match self {
             Self::Here(state) => Some(state),
@@ -71,7 +72,8 @@ impl<T: Send + 'static> Lendable<T> {
         }
     }
 
-    /// Changes the state, which must be here: at once, or in another thread.
+    /// Changes the state, on another thread if `offloads` is set, and otherwise at once. The state
+    /// must not be lent.
     pub(crate) fn run(&mut self, offloads: bool, change: impl FnOnce(&mut T) + Send + 'static) {
         if !offloads {
             return change(self.get().expect("the state is not lent"));
@@ -82,7 +84,7 @@ impl<T: Send + 'static> Lendable<T> {
         };
         let job = move || {
             change(&mut state);
-            // Its connection may have ended.
+            // The send fails if the connection has ended meanwhile.
             let _ = sender.send(state);
         };
         if let Err(without_threads) = JOBS.send(Box::new(job)) {
@@ -90,7 +92,7 @@ impl<T: Send + 'static> Lendable<T> {
         }
     }
 
-    /// Ready when lent state has come back. Never ready if it is here.
+    /// Ready when the lent state has come back. Never ready if the state is not lent.
     pub(crate) fn poll_return(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Self::Lent(receiver) = self else {
             return Poll::Pending;

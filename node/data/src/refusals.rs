@@ -1,4 +1,4 @@
-//! Remembers whom a node has refused lately.
+//! Remembers which clients a node has refused recently.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
@@ -9,29 +9,31 @@ use zmesh_core::settings::Right;
 
 use crate::zmtp::CloseReason;
 
-/// A refused ZeroMQ socket tries again about once a second. A mistyped command does not.
+/// The threshold for refusals that count only if they repeat. A refused ZeroMQ socket tries again
+/// about once a second, whereas a mistyped command fails only once.
 const REPEATED: (usize, Duration) = (5, Duration::from_secs(30));
 
-/// libzmq gives up at the first error message, so its program stays disconnected in silence.
+/// The threshold for a refusal that is never repeated. libzmq gives up at the first error message,
+/// so its program silently stays disconnected.
 const FINAL: (usize, Duration) = (1, Duration::from_secs(90));
 
 const SINGLE: (usize, Duration) = (1, Duration::from_secs(30));
 
-/// For how many names of subscribers replacements are counted.
+/// The most subscriber names for which replaced connections are counted.
 const MAX_NAMES: usize = 1000;
 
-/// Clients that a node refuses now, with an example.
+/// A kind of client that a node currently refuses, with an example.
 #[derive(Clone, Debug)]
 pub enum Refusal {
-    /// It closes their connections. The text is an address.
+    /// The node closes the clients' connections. The text is a client's address.
     Closed(CloseReason, String),
-    /// They lack a permission. The text names a client and what it asked for.
+    /// The clients lack a permission. The text names a client and what it asked for.
     Denied(Right, String),
-    /// Their HTTP requests have a wrong password or token. The text is an address.
+    /// HTTP requests have a wrong password or token. The text is a client's address.
     Password(String),
-    /// The same, for scrapes.
+    /// Scrapes of the metrics have a wrong password or token. The text is a client's address.
     Scrape(String),
-    /// Another connection has taken the name of a subscriber. The texts are its name and address.
+    /// Another connection has taken a subscriber's name. The texts are the name and an address.
     Replaced(String, String),
 }
 
@@ -40,7 +42,7 @@ impl Refusal {
         Self::Denied(right, format!("{name} for {address}"))
     }
 
-    /// Whether both lack the same permission.
+    /// Whether both refusals are for lack of the same permission.
     pub fn has_right_of(&self, other: &Self) -> bool {
         matches!((self, other), (Self::Denied(one, _), Self::Denied(other, _)) if one == other)
     }
@@ -57,7 +59,7 @@ struct Recent {
 }
 
 impl Refusals {
-    /// Notes a closed connection, if its reason shows a program that cannot work.
+    /// Records a closed connection, if the reason shows that the program cannot work as configured.
     pub(crate) fn note_closed(&self, reason: CloseReason, address: impl ToString) {
         if reason.refusal().is_some() {
             self.note(Refusal::Closed(reason, address.to_string()), Instant::now());
@@ -70,7 +72,8 @@ impl Refusals {
             Refusal::Denied(right, _) => (1, right.name()),
             Refusal::Password(_) => (2, ""),
             Refusal::Scrape(_) => (3, ""),
-            // Many subscribers are replaced once when a network has failed.
+            // Count each name separately, because a network failure replaces many subscribers once
+            // each.
             Refusal::Replaced(name, _) => (4, name.as_str()),
         };
 
@@ -92,9 +95,9 @@ impl Refusals {
 
     /// The last refusal of each kind and reason that is frequent enough.
     pub fn current(&self, now: Instant) -> Vec<Refusal> {
-        let is_current = |it: &&Recent| {
-            let (count, within) = threshold(&it.last);
-            let first = it.times.get(count - 1);
+        let is_current = |recent: &&Recent| {
+            let (count, within) = threshold(&recent.last);
+            let first = recent.times.get(count - 1);
             first.is_some_and(|at| now.saturating_duration_since(*at) < within)
         };
         let all = self.lock();
@@ -106,7 +109,7 @@ impl Refusals {
     }
 }
 
-/// How many refusals, within which time, are a finding.
+/// How many refusals of this kind, within what time, make a finding.
 fn threshold(refusal: &Refusal) -> (usize, Duration) {
     match refusal {
         Refusal::Closed(CloseReason::UnsupportedSocketType, _) => FINAL,

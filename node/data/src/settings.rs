@@ -1,7 +1,7 @@
 //! The configuration of a node: every setting, its default, and the trade-off behind it.
 //!
-//! The node and the program `zmesh` use these types. They can grow, except for the open ones that
-//! the module `config` re-exports.
+//! The node and the program `zmesh` use these types. They can gain fields and variants, except for
+//! the types that the module `config` re-exports, which users may match exhaustively.
 
 mod checks;
 mod client_rules;
@@ -52,9 +52,10 @@ pub use self::uplink::{HubUrl, ProxyUrl, Uplink};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeConfig {
-    /// Name of this node, unique in its cluster, 1 to 64 bytes; its identity across restarts.
+    /// The name of this node, 1 to 64 bytes. It must be unique in the cluster, and identifies the
+    /// node across restarts.
     pub name: String,
-    /// Nodes of different clusters refuse each other. 1 to 64 bytes.
+    /// The name of the cluster, 1 to 64 bytes. Nodes of different clusters refuse each other.
     pub cluster: String,
     /// The address that the three listeners bind to. The default is loopback, so that a new node
     /// cannot be reached from other hosts.
@@ -68,19 +69,19 @@ pub struct NodeConfig {
     /// The host that other nodes connect to; the bound address if unset. If that is a wildcard,
     /// the node chooses an address at which its peers reach it.
     pub advertise: Option<String>,
-    /// The ports for clients, gossip and links that others connect to, if a port mapping leads from
-    /// them to the bound ones.
+    /// The ports for clients, gossip and links that others connect to, if a port mapping makes them
+    /// differ from the bound ports.
     pub advertise_ports: Option<[u16; 3]>,
-    /// Further names of this node, besides `name` and `advertise`. Web pages under any other name
-    /// may only read, and only with the password.
+    /// Further host names of this node, besides `name` and `advertise`. A web page that reaches the
+    /// node under any other name may only read, and needs the password.
     pub http_hosts: Vec<String>,
     /// Gossip addresses `host:port` of nodes to join through. The node keeps trying them.
     pub seeds: Vec<String>,
     /// How long the node waits for its seeds before it starts alone. A node that is alone serves
     /// clients, but their messages do not reach the mesh.
     pub join_timeout: Duration,
-    /// The weight on the ring: the share of the topics relative to other members, 0 to 16. With
-    /// 0, the node is neither owner nor replica while another one can be.
+    /// The weight on the ring, 0 to 16: this node's share of the topics relative to other members.
+    /// With 0, the node is neither owner nor replica as long as another node can be.
     pub weight: u8,
     /// A label for nodes that can fail together. Replicas go to another zone.
     pub zone: String,
@@ -92,7 +93,8 @@ pub struct NodeConfig {
     pub memory_limit: Option<usize>,
     /// The limit and policy of subscribers' queues.
     pub queue: QueueConfig,
-    /// Queue rules: topics with their own part of each queue, which has its own limit and policy.
+    /// Queue rules. Each gives some topics a separate part of every subscriber's queue, with its
+    /// own limit and policy.
     #[doc(hidden)]
     pub queue_rules: Vec<QueueRule>,
     /// Rules for single topics.
@@ -104,7 +106,8 @@ pub struct NodeConfig {
     /// Rules for single work queues.
     #[doc(hidden)]
     pub work_queue_rules: Vec<WorkQueueRule>,
-    /// Further addresses that the node binds or connects to, for programs that know nothing of it.
+    /// Further addresses that the node binds or connects to, for programs that know nothing of
+    /// zmesh.
     #[doc(hidden)]
     pub endpoints: Vec<Endpoint>,
     /// Who may connect, and with which keys.
@@ -119,25 +122,25 @@ pub struct NodeConfig {
     /// The hub of this mesh, if it is an edge. A change needs a restart.
     #[doc(hidden)]
     pub uplink: Uplink,
-    /// After this time without contact, an offline edge is a finding. With a shorter time, it is
-    /// missed sooner, but its restarts and short outages raise alerts, too.
+    /// After this time without contact, an offline edge is a finding. A shorter time reveals a
+    /// missing edge sooner, but also raises alerts for restarts and short outages.
     pub edge_warn_after: Duration,
     /// How many nodes must have a task or last value before its ack: 1 or 2. With 1, a node that is
     /// alone keeps working, but its death can lose acked data. With 2, its acks wait for another
-    /// node. The owner's value decides, so all nodes need the same.
+    /// node. The owner's setting decides, so all nodes need the same value.
     pub min_copies: u8,
     /// The findings that raise no alert, each as `FINDING` or `FINDING:SUBJECT`.
     #[doc(hidden)]
     pub mutes: Vec<String>,
-    /// The edition in which the settings were written. The other fields already reflect it, so the
-    /// node only compares it with that of other members.
+    /// The edition in which the settings were written. The other fields already reflect the
+    /// edition, so the node only compares it with the editions of other members.
     #[doc(hidden)]
     pub edition: u8,
     /// Where the values in `service_rules` and `work_queue_rules` come from.
     #[doc(hidden)]
     pub rule_origins: RuleOrigins,
-    /// With `min_copies = 2`, a node that starts alone acks no message until it has met a member,
-    /// even if its disk knows the mesh.
+    /// If set, and `min_copies` is 2, a node that starts alone acks no message until it has met a
+    /// member, even if its disk remembers the mesh.
     #[doc(hidden)]
     pub doubts_disk: bool,
 }
@@ -183,16 +186,17 @@ impl NodeConfig {
 }
 
 impl NodeConfig {
-    /// A hash of the settings that should be equal on all nodes of a mesh. The drain timeout and
-    /// the compression are not included, because each host can have its own. Nor are budgets that
-    /// follow the memory.
+    /// A hash of the settings that should be equal on all nodes of a mesh. It leaves out the drain
+    /// timeout and the compression, which may differ between hosts, and the budgets that are
+    /// derived from the host's memory.
     #[doc(hidden)]
     pub fn digest(&self) -> u64 {
         let Self { limits, queue, .. } = self.unfitted();
         let queues = (queue, &self.queue_rules, &self.topic_rules);
         let mut services = self.service_rules.clone();
         let mut work_queues = self.work_queue_rules.clone();
-        // Ports can differ between hosts. A rule that only sets a port does not count either.
+        // Ignore ports, which can differ between hosts. Rules that only set a port are removed
+        // below.
         for rule in &mut services {
             rule.rep_port = None;
             rule.sets_in_flight = false;
@@ -203,7 +207,8 @@ impl NodeConfig {
             rule.jobs.has_attempts = false;
         }
 
-        // Beside a rule for a prefix, such a rule restores the defaults.
+        // Remove rules that have only default values. If there is a rule for a prefix, they must
+        // stay, because they restore the defaults for their names.
         let is_prefix = |name: &str| matches!(RuleSubject::of(name), RuleSubject::Prefix(_));
         if !services.iter().any(|rule| is_prefix(&rule.name)) {
             services.retain(|rule| *rule != ServiceRule::named(&rule.name));
@@ -214,7 +219,8 @@ impl NodeConfig {
 
         let rules = (services, work_queues);
         let common = (&self.cluster, limits, queues, rules);
-        // Released nodes lack these fields.
+        // Earlier releases lack these fields, so leave out their default values to get the same
+        // hash.
         let text = format!("{common:?}").replace(", absence: None", "");
         let text = text.replace(", absence_without_acks: None", "");
         let text = text.replace(", sets_in_flight: false", "");
@@ -346,7 +352,7 @@ impl NodeConfig {
         check_table("work-queue", queues.collect())
     }
 
-    /// The client port plus an offset, unless the client port is to be a free one.
+    /// The client port plus an offset, or `None` if the client port is 0, which picks a free port.
     #[doc(hidden)]
     pub fn port_after(&self, offset: u16) -> Option<u16> {
         (self.port != 0).then(|| self.port.saturating_add(offset))

@@ -1,7 +1,7 @@
 //! TLS 1.3 for links, with raw public keys (RFC 7250).
 //!
-//! Each key of the mesh gives one Ed25519 key. Both ends of a link prove their first one, and
-//! accept all of their own.
+//! An Ed25519 key is derived from each key of the mesh. Each end of a link authenticates with its
+//! first key, and accepts any key that it has itself.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -27,13 +27,13 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::keys::{KeyPair, PublicKey};
 use crate::settings::Tls;
 
-/// The purpose of the derived key.
+/// The context string for deriving a link key.
 const FOR_LINKS: &str = "zmesh link key 1";
 
-/// An Ed25519 key in PKCS #8 (RFC 8410) is these bytes, and then its seed.
+/// The PKCS #8 encoding of an Ed25519 key (RFC 8410) is this prefix, followed by the key's seed.
 const PKCS8_START: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
-/// The settings of both ends.
+/// The TLS settings for dialing and for accepting links.
 #[derive(Debug)]
 pub(crate) struct LinkTls {
     members: Arc<Members>,
@@ -49,7 +49,7 @@ pub(crate) struct Secured<S> {
     pub(crate) key: PublicKey,
 }
 
-/// Accepts the keys that are derived from those of the mesh.
+/// Verifies that a peer's key is derived from one of the mesh's keys.
 #[derive(Debug)]
 struct Members {
     keys: Vec<(PublicKey, Arc<CertifiedKey>)>,
@@ -78,6 +78,7 @@ impl LinkTls {
             .expect("the provider has TLS 1.3")
             .with_client_cert_verifier(members.clone())
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(own()?)));
+
         // A resumed session would prove a key that may have been removed since.
         client.resumption = Resumption::disabled();
         server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -93,7 +94,7 @@ impl LinkTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        // With an address, no name is sent.
+        // If the server name is an IP address, rustls sends no name (SNI).
         let name = ServerName::from(Ipv4Addr::UNSPECIFIED);
         let connector = TlsConnector::from(Arc::clone(&self.client));
         let (stream, connection) = connector.connect(name, stream).await?.into_inner();
@@ -109,7 +110,8 @@ impl LinkTls {
         self.secured(stream, connection.into())
     }
 
-    /// Accepts a key of the mesh that the peer has proved in this handshake, not in a resumed one.
+    /// Accepts the connection if the peer has proved a key of the mesh in a full handshake. A
+    /// resumed session does not count.
     fn secured<S>(&self, stream: S, connection: Connection) -> io::Result<Secured<S>> {
         let is_resumed = connection.handshake_kind() == Some(HandshakeKind::Resumed);
         let key = match connection.peer_certificates() {
@@ -124,8 +126,9 @@ impl LinkTls {
     }
 }
 
-/// Has only X25519, which is as strong as the keys of the mesh. Otherwise rustls chooses P-384,
-/// which takes many times as long, and a joining node has two handshakes with each member.
+/// A crypto provider whose only key exchange is X25519, which is as strong as the keys of the mesh.
+/// Otherwise rustls would choose P-384, which is many times slower, and a joining node makes two
+/// handshakes with each member.
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = Arc::unwrap_or_clone(Tls::provider());
     provider
@@ -257,7 +260,8 @@ mod tests {
         LinkTls::new(&keys.collect::<Vec<_>>()).unwrap()
     }
 
-    /// The keys that the dialer and the acceptor have found, if they accept each other.
+    /// Runs a handshake. Returns the peer's key as the dialer and the acceptor see it, or `None`
+    /// for an end that fails.
     async fn shake(dialer: &LinkTls, acceptor: &LinkTls) -> [Option<PublicKey>; 2] {
         let (one, other) = tokio::io::duplex(1 << 16);
         let (dialed, accepted) = tokio::join!(dialer.connect(one), acceptor.accept(other));

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use super::Guard;
 
-/// For how many addresses it is remembered whether they encrypt: more than a mesh has.
+/// The most addresses that [`Sealing`] remembers. This is more than any mesh has.
 const MAX_ADDRESSES: usize = 10_000;
 
 /// Which members encrypt their packets. This matters while a mesh is being secured: some nodes then
 /// insist on encryption, and others do not have the key yet.
 #[derive(Debug, Default)]
 pub struct Sealing {
-    /// Whether the last packet of an address was encrypted.
+    /// For each address, whether its last packet was encrypted.
     encrypting: BTreeMap<String, bool>,
     /// Whether the next packet to an unknown address is encrypted.
     tries_encrypted: bool,
 }
 
 impl Sealing {
-    /// Notes whether the sender of a packet encrypts: it gets its answer in the same way.
+    /// Records whether the sender of a packet encrypts, so that packets to that sender do the same.
     pub fn note(&mut self, guard: &Guard, packet: &[u8], encrypted: bool) {
         if !guard.is_closed() || !guard.takes_plain_nodes() {
             return;
@@ -33,8 +33,9 @@ impl Sealing {
         self.encrypting.insert(address, encrypted);
     }
 
-    /// Encrypts a packet to an address, if its node needs that. Packets to an unknown address are
-    /// encrypted in turn, because a node may insist on it, and another one may not have the key.
+    /// Encrypts a packet if the node at `to` needs that. Packets to an unknown address alternate
+    /// between encrypted and plain, because its node may either insist on encryption or lack the
+    /// key.
     pub fn seal(&mut self, guard: &Guard, to: &str, packet: Vec<u8>) -> Vec<u8> {
         let encrypts = match guard.takes_plain_nodes() {
             false => true,

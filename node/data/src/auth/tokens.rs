@@ -12,25 +12,26 @@ use serde::de::DeserializeOwned;
 use crate::keys::KeyPair;
 use crate::settings::{ClientRule, Right};
 
-/// The purpose of the derived key.
+/// The context string for deriving the key that signs tokens.
 const FOR_TOKENS: &str = "zmesh client tokens 1";
 
 const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
-/// What a token says.
+/// The claims of a token.
 #[derive(Debug, PartialEq, Deserialize)]
 pub struct Claims {
-    /// The name of the rule, unless `zmesh` has it.
+    /// The name of the client rule, unless the claim `zmesh` names the rule.
     sub: Option<String>,
     zmesh: Option<Narrowing>,
-    /// The end and the start of its validity, in seconds since 1970.
+    /// When the token expires (`exp`) and becomes valid (`nbf`), in seconds since 1970.
     pub(super) exp: f64,
     #[serde(default)]
     pub(super) nbf: f64,
 }
 
-/// A rule, and the prefixes to which some of its rights are narrowed. Earlier releases ignore this
-/// claim. They find no rule without it, so they refuse the token instead of granting too much.
+/// The claim `zmesh`: the name of a rule, and the prefixes to which some of its rights are
+/// narrowed. Earlier releases ignore this claim. They then find no rule in the token, so they
+/// refuse it instead of granting too much.
 #[derive(Debug, PartialEq, Deserialize)]
 struct Narrowing {
     client: String,
@@ -39,13 +40,13 @@ struct Narrowing {
 }
 
 impl Claims {
-    /// The name of its rule.
+    /// The name of the token's client rule.
     pub(super) fn client(&self) -> &str {
         let name = self.zmesh.as_ref().map(|it| &it.client);
         name.or(self.sub.as_ref()).map_or("", String::as_str)
     }
 
-    /// What both the rule and the token permit, if the token narrows it.
+    /// The rights that both the rule and the token permit, or `None` if the token narrows nothing.
     pub fn narrow(&self, rule: &ClientRule) -> Option<ClientRule> {
         let rights = &self.zmesh.as_ref()?.rights;
         let both = |right: Right| match (rule.prefixes(right), rights.get(right.name())) {
@@ -67,7 +68,7 @@ impl Claims {
     }
 }
 
-/// The prefixes that begin with one of the wider ones.
+/// Those of `prefixes` that begin with one of `wider`.
 fn within(prefixes: &[String], wider: &[String]) -> Vec<String> {
     let is_within = |it: &&String| wider.iter().any(|wider| it.starts_with(wider));
     prefixes.iter().filter(is_within).cloned().collect()
@@ -84,13 +85,13 @@ pub fn token_key(key: &KeyPair) -> String {
     derived.to_hex().to_string()
 }
 
-/// A token for a client, which expires at this time in seconds since 1970.
+/// Creates a token for a client. `expires` is in seconds since 1970.
 pub fn sign_token(token_key: &str, client: &str, expires: u64) -> String {
     let claims = serde_json::json!({"sub": client, "exp": expires});
     sign_claims(token_key, claims.to_string().as_bytes())
 }
 
-/// A token with this JSON.
+/// Creates a token with these claims, which are given as JSON.
 pub fn sign_claims(token_key: &str, claims: &[u8]) -> String {
     let signed = format!("{}.{}", BASE64.encode(HEADER), BASE64.encode(claims));
     let signature = hmac::sign(&hmac_key(token_key), signed.as_bytes());
@@ -102,7 +103,7 @@ pub fn hmac_key(token_key: &str) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, token_key.as_bytes())
 }
 
-/// The claims of a token that one of these keys has signed, or why it is invalid.
+/// Returns the claims of a token that one of these keys has signed, or why the token is invalid.
 pub fn verify(keys: &[hmac::Key], token: &str) -> Result<Claims, &'static str> {
     let malformed = "the token must be a JWT with HS256, `sub` and `exp`: see `zmesh token`";
     let (signed, signature) = token.rsplit_once('.').ok_or(malformed)?;

@@ -20,10 +20,11 @@ pub const NEEDS_PASSWORD: &str = "this mesh has a key: `zmesh` needs --key FILE 
 /// How far the clock of a token's issuer may be ahead, in seconds.
 const LEEWAY: f64 = 60.0;
 
-/// Today's times in milliseconds. As seconds, they would never pass.
+/// The range of present-day timestamps in milliseconds. A token with such an `exp`, which is read
+/// as seconds, would never expire.
 const MILLISECONDS: Range<f64> = 1e12..1e13;
 
-/// What a request shows. It is never logged.
+/// The credential that a request presents. It is never logged.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credential {
     None,
@@ -36,9 +37,10 @@ pub enum Credential {
 pub struct Grant {
     /// `None` if everything is allowed.
     pub rule: Option<Arc<ClientRule>>,
-    /// When its token expires, since 1970.
+    /// When the client's token expires, as the time since 1970.
     pub(crate) expires_at: Option<Duration>,
-    /// Separates its ids from those of tokens that narrow the same rule to other prefixes.
+    /// Separates this client's message ids from those of tokens that narrow the same rule to other
+    /// prefixes.
     pub(crate) id_scope: Option<blake3::Hash>,
 }
 
@@ -56,10 +58,11 @@ impl Guard {
             .any(|it| is_same_secret(&read_only_password(it), given))
     }
 
-    /// Whether scripts from this origin of another site may use the node.
+    /// Whether scripts from this web origin may make cross-origin requests to the node.
     pub fn lists_origin(&self, origin: &str) -> bool {
         let mut listed = self.settings.http_origins.iter();
-        // While the API has no password, `*` would open it to every page.
+        // Ignore `*` while the API has no password, because it would open the API to every web
+        // page.
         listed.any(|it| it == "*" && !self.takes_plain_nodes() || it.eq_ignore_ascii_case(origin))
     }
 
@@ -67,7 +70,7 @@ impl Guard {
         self.settings.tls.as_ref()
     }
 
-    /// The current rights of a web client, or why it has none.
+    /// The current rights of a web client, or the reason why it is refused.
     pub fn grant(&self, credential: &Credential, peer: IpAddr) -> Result<Grant, String> {
         match credential {
             Credential::Token(token) if self.is_closed() => self.grant_token(token),
@@ -119,7 +122,7 @@ impl Guard {
     }
 }
 
-/// Hashes are compared, so that the time that this takes reveals nothing.
+/// Compares the hashes of two secrets, so that the timing reveals nothing about them.
 fn is_same_secret(one: &str, other: &str) -> bool {
     blake3::hash(one.as_bytes()) == blake3::hash(other.as_bytes())
 }

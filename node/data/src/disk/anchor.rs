@@ -1,4 +1,4 @@
-//! Holds a file open, so that its content outlives its name.
+//! Holds a file open, so that its content survives if the file is removed or replaced.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
@@ -7,7 +7,8 @@ use std::path::Path;
 use super::file::{create_private, sync_parent};
 use super::progress::{PART_BYTES, Progress};
 
-/// Invariant: it is the file that was opened or copied last, whatever its path names now.
+/// Invariant: the handle refers to the file that was opened last or to its latest copy, even if the
+/// path now names another file.
 #[derive(Debug)]
 pub(super) struct Anchor(File);
 
@@ -20,7 +21,8 @@ impl Anchor {
         is_at(&self.0, path)
     }
 
-    /// Copies the file to a path durably, by way of a temporary one. Nobody may write it meanwhile.
+    /// Copies the file durably to `path`, by way of `temporary`, and then holds the copy open. The
+    /// file must not be written meanwhile.
     pub(super) fn copy(
         &mut self,
         temporary: &Path,
@@ -47,12 +49,13 @@ fn copy_in_parts(from: &File, to: &mut File, progress: &Progress) -> io::Result<
     to.sync_all()
 }
 
-/// Whether a path still names an open file. Only Unix can tell it from another file of this name.
+/// Whether `path` still names this open file. Only on Unix does this detect that another file has
+/// taken the name.
 pub(super) fn is_at(file: &File, path: &Path) -> io::Result<bool> {
     #[cfg(unix)]
-    let identity = |it: fs::Metadata| {
+    let identity = |metadata: fs::Metadata| {
         use std::os::unix::fs::MetadataExt;
-        (it.dev(), it.ino())
+        (metadata.dev(), metadata.ino())
     };
     #[cfg(not(unix))]
     let identity = |it: fs::Metadata| it.file_type();

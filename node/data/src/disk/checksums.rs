@@ -1,8 +1,8 @@
-//! The checksums of rows, and the first row, which says which rows have one, and whether a
-//! write-ahead log continues the database.
+//! The checksums of rows, and the database's first row. The first row says which rows have a
+//! checksum, and whether later commits are in a write-ahead log.
 //!
-//! redb checks pages only when it opens a file, and gives a damaged page a new checksum when it
-//! rewrites it. A row keeps the checksum that it got from memory.
+//! redb checks pages only when it opens a file, and computes a new checksum when it rewrites a
+//! damaged page. A row's checksum is computed from the data in memory, and stays with the row.
 
 use zmesh_core::disk::{BACKUP_FORMAT, FORMAT, FormatError};
 
@@ -16,15 +16,16 @@ const PLAIN_FORMAT: u32 = 2;
 
 const CHECKSUM_BYTES: usize = 4;
 
-/// The rows that end with a checksum.
+/// Which rows end with a checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Checked {
-    /// Format 1.
+    /// No row has a checksum (format 1).
     None,
-    /// A migration has come up to this key.
+    /// A migration is under way, and the rows below this key have checksums.
     Below(Vec<u8>),
     All,
-    /// Later commits may be in the write-ahead log with this key. Only this needs format 3.
+    /// All rows have checksums, and later commits may be in the write-ahead log with this key. Only
+    /// this variant needs format 3.
     AllWithWal(WalKey),
 }
 
@@ -45,7 +46,7 @@ impl Checked {
                 let key = key.try_into().map_err(|_| FormatError::Malformed)?;
                 Ok(Self::AllWithWal(key))
             }
-            // If only the number is damaged, the checksum still fits a known format.
+            // If only the format number is damaged, the checksum still fits a known format.
             newer if newer > FORMAT && !fits(PLAIN_FORMAT) && !fits(FORMAT) => {
                 Err(FormatError::Newer(newer).into())
             }
@@ -64,24 +65,24 @@ impl Checked {
         Self::All.seal(FORMAT_KEY, &[&[format as u8], key].concat())
     }
 
-    /// A value as it is stored.
+    /// Returns the stored form of a value, which ends with a checksum if the row needs one.
     pub(super) fn seal(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
         let mut stored = value.to_vec();
         self.seal_in_place(key, &mut stored);
         stored
     }
 
-    /// Turns a value into what is stored, without copying it.
+    /// Turns a value into its stored form, without copying it.
     pub(super) fn seal_in_place(&self, key: &[u8], value: &mut Vec<u8>) {
         if self.covers(key) {
             let sum = checksum(key, value);
-            // Otherwise the checksum would double the buffer of a large value.
+            // Without this, appending the checksum would double the buffer of a large value.
             value.reserve_exact(CHECKSUM_BYTES);
             value.extend_from_slice(&sum);
         }
     }
 
-    /// Appends what is stored to a buffer.
+    /// Appends the stored form of a value to a buffer.
     pub(super) fn seal_into(&self, key: &[u8], value: &[u8], buffer: &mut Vec<u8>) {
         buffer.extend_from_slice(value);
         if self.covers(key) {
@@ -89,7 +90,7 @@ impl Checked {
         }
     }
 
-    /// A stored value without its checksum.
+    /// Verifies a stored value, and returns it without its checksum.
     pub(super) fn verify<'a>(&self, key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], FileError> {
         match stored.split_last_chunk() {
             _ if !self.covers(key) => Ok(stored),

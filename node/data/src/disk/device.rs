@@ -1,5 +1,5 @@
-//! A file whose writes and syncs decide what survives a power failure. Tests can watch them, and
-//! make them fail.
+//! Wraps a file whose writes and syncs decide what survives a power failure. Tests can observe
+//! these operations, and make them fail.
 
 use std::fs::File;
 use std::io;

@@ -36,16 +36,16 @@ const CACHE_BYTES: usize = 16 << 20;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileError {
-    /// A checksum is wrong, a part is missing, or it is another kind of file.
+    /// A checksum is wrong, a part is missing, or the file is not a database of zmesh.
     #[error("it is damaged, or no file of zmesh ({0})")]
     Damaged(String),
-    /// A later version has written it.
+    /// A later version has written the file.
     #[error("{0}: use the version that has written it")]
     Newer(FormatError),
-    /// Another process has it open.
+    /// Another process has the file open.
     #[error("another process uses it")]
     InUse,
-    /// Loading it would exceed the limit of memory.
+    /// Loading the data would exceed the memory limit.
     #[error(
         "its data needs about {needed_mib} MiB of memory, but the limit is {limit_mib} MiB: raise \
          `ulimit -d` or `-v`, the limit of the container, or `memory-limit`"
@@ -56,17 +56,17 @@ pub enum FileError {
         /// The limit.
         limit_mib: u64,
     },
-    /// Its last commits are in a write-ahead log, which is gone or damaged.
+    /// The last commits are in a write-ahead log that is gone or damaged.
     #[error(
         "its last commits are in {0}, which is gone, damaged or another one: if you have an intact \
          zmesh.wal of the same folder, put it there. A damaged one cannot be read. To go without \
          its commits, put an empty file there, and remove the file `lock` beside it"
     )]
     LacksWal(PathBuf),
-    /// redb has refused for a reason that is no sign of damage.
+    /// redb has returned an error that does not indicate damage.
     #[error("{0}")]
     Refused(String),
-    /// The operating system has refused.
+    /// The operating system has returned an error.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -124,20 +124,20 @@ pub(super) struct Stamp {
 
 /// A database that is open for writing.
 ///
-/// Invariant: `checked` is what its first row says. After an error, it must be opened again.
+/// Invariant: `checked` matches the first row. After an error, the file must be opened again.
 #[derive(Debug)]
 pub struct DataFile {
     path: PathBuf,
     database: Database,
     checked: Checked,
-    /// A file that is still being created has none.
+    /// `None` while the file is still being created.
     guard: Option<Guard>,
 }
 
 impl DataFile {
     /// Creates an empty backup that only this user can read. It replaces an existing file.
     pub fn create(path: &Path) -> Result<Self, FileError> {
-        // It is written once, so the checksums of its pages suffice.
+        // A backup is written only once, so the checksums of its pages suffice.
         Self::create_with(path, Checked::None, &Progress::default())
     }
 
@@ -158,7 +158,7 @@ impl DataFile {
         })
     }
 
-    /// Opens one, and verifies the checksums of its pages.
+    /// Opens a database, and verifies the checksums of its pages.
     pub(super) fn open(path: &Path, progress: &Progress) -> Result<Self, FileError> {
         let guard = Guard::open(path, progress)?;
         let database = builder().create_with_backend(guard.clone());
@@ -172,13 +172,13 @@ impl DataFile {
         })
     }
 
-    /// Fails if another program has overwritten or truncated it.
+    /// Fails if another program has overwritten or truncated the file.
     pub(super) fn verify(&self) -> Result<(), FileError> {
         let verified = self.guard.iter().try_for_each(Guard::verify);
         Ok(verified?)
     }
 
-    /// All rows of a backup, or of a node that does not run.
+    /// Reads all rows of a backup, or of a stopped node's database.
     pub fn load(path: &Path) -> Result<Rows, FileError> {
         let database = open_to_read(path)?;
         let table = table_of(&*database)?;
@@ -194,12 +194,12 @@ impl DataFile {
         Ok(loaded.rows)
     }
 
-    /// Whose database it is, if that node does not run.
+    /// Reads which node a database belongs to. That node must not be running.
     pub(super) fn load_stamp(path: &Path) -> Result<Option<Stamp>, FileError> {
         Ok(stamp_of(&open_unchanged(path)?)?)
     }
 
-    /// Reads the file of a node that does not run, as that node would with this memory.
+    /// Reads the database of a stopped node, as that node would under these memory limits.
     pub(super) fn inspect(path: &Path, memory: Limits) -> Result<Loaded, FileError> {
         load_with_wal(&open_unchanged(path)?, path, memory)
     }
@@ -216,7 +216,7 @@ impl DataFile {
         Ok(row_count(&database.map_err(redb::Error::from)?)?)
     }
 
-    /// The same for this file.
+    /// How many rows this file has.
     pub fn row_count(&self) -> Result<u64, FileError> {
         Ok(row_count(&self.database)?)
     }
@@ -234,7 +234,7 @@ impl DataFile {
         self.commit(rows, None).map(drop)
     }
 
-    /// Returns by how many bytes the rows have grown.
+    /// Writes and syncs rows in one transaction. Returns by how many bytes the rows have grown.
     pub(super) fn commit(&self, rows: &Rows, stamp: Option<&Stamp>) -> Result<i64, FileError> {
         Ok(self.transact(stamp, |table| {
             table.insert(FORMAT_KEY, &self.checked.to_value()[..])?;
@@ -242,8 +242,9 @@ impl DataFile {
         })?)
     }
 
-    /// Commits the records of the write-ahead log that it lacks, and then `rows`. From then on, the
-    /// log with the key `wal` continues it, or none. Returns by how many bytes the rows have grown.
+    /// Commits the write-ahead log's records that the database lacks, and then `rows`. `wal` is the
+    /// key of the log that takes the following commits, if any. Returns by how many bytes the rows
+    /// have grown.
     pub(super) fn fold(
         &mut self,
         records: &[Record],
@@ -268,7 +269,7 @@ impl DataFile {
         })?)
     }
 
-    /// From the next commit on, it has format 2 or higher. That rewrites no row.
+    /// Gives the database format 2 or higher from the next commit on. This rewrites no row.
     pub(super) fn upgraded(mut self) -> Self {
         if self.checked == Checked::None {
             self.checked = Checked::Below(vec![1]);
@@ -284,7 +285,7 @@ impl DataFile {
         matches!(self.checked, Checked::All | Checked::AllWithWal(_))
     }
 
-    /// Gives some more rows their checksums.
+    /// Adds checksums to the next group of rows, if a migration is under way.
     pub(super) fn migrate_some(&mut self) -> Result<(), FileError> {
         if let Checked::Below(key) = &self.checked {
             self.checked = self.transact(None, |table| {
@@ -296,7 +297,7 @@ impl DataFile {
         Ok(())
     }
 
-    /// Returns its free pages to the file system.
+    /// Returns the database's free pages to the file system.
     pub(super) fn compact(&mut self) -> Result<(), FileError> {
         let compacted = self.database.compact(CompactionMode::Balanced);
         Ok(compacted.map(drop).map_err(redb::Error::from)?)
@@ -308,7 +309,8 @@ impl DataFile {
         change: impl FnOnce(&mut Table<'_>) -> Result<T, redb::Error>,
     ) -> Result<T, redb::Error> {
         let mut transaction = self.database.begin_write()?;
-        // Otherwise, a damaged last commit counts as a torn write, and is rolled back silently.
+        // Without two phases, redb would take a damaged last commit for a torn write, and silently
+        // roll it back.
         transaction.set_two_phase_commit(true);
         let mut table = transaction.open_table(ROWS)?;
         let result = change(&mut table)?;
@@ -321,7 +323,7 @@ impl DataFile {
         Ok(result)
     }
 
-    /// Closes it, and gives it its final name durably.
+    /// Closes the file, and durably renames it to its final name.
     pub fn finish(self, from: &Path, to: &Path) -> Result<(), FileError> {
         self.database.close().map_err(redb::Error::from)?;
         std::fs::rename(from, to)?;
@@ -352,7 +354,7 @@ fn builder() -> Builder {
 
 fn open_to_read(path: &Path) -> Result<Box<dyn ReadableDatabase>, redb::Error> {
     Ok(match builder().open_read_only(path) {
-        // Only a writer can recover the file of a node that has crashed.
+        // After a crash, redb can recover the file only if it is opened for writing.
         Err(redb::DatabaseError::RepairAborted) => Box::new(open_unchanged(path)?),
         opened => Box::new(opened?),
     })
@@ -395,7 +397,8 @@ fn checked_in(
     )
 }
 
-/// Makes the name of a file survive a power failure. Windows cannot open folders, and needs none.
+/// Syncs a file's folder, so that the file's name survives a power failure. Windows cannot open
+/// folders, and does not need this sync.
 pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     #[cfg(all(test, target_os = "linux"))]
     super::tests::take_step(path, super::tests::Step::SyncFolder)?;

@@ -1,4 +1,4 @@
-//! The data folder: its lock, whose it is, and the files that are set aside in it.
+//! The data folder: its lock, the node that owns it, and the files that are set aside in it.
 
 mod commits;
 mod database;
@@ -27,22 +27,24 @@ use super::wal;
 
 const DATA: &str = "zmesh.redb";
 
-/// A database gets its name when it is complete, so an empty file is damage.
+/// The name of a database while it is being created. The file gets its final name only when it is
+/// complete, so an empty database counts as damaged.
 const NEW: &str = "zmesh.new";
 
-/// The names of the node and its cluster. The database has them, too, but cannot be read while the
-/// node runs.
+/// The files with the names of the node and its cluster. The database also has these names, but
+/// other processes cannot read it while the node runs.
 const NAME: &str = "name";
 const CLUSTER: &str = "cluster";
 
-/// It also has the number of commits, which reveals a database that has gone back in time.
+/// The lock file. It also stores the number of commits, which reveals a database that has been set
+/// back to an older state.
 const LOCK: &str = "lock";
 
-/// Exists while other disks may have replicas of everything, and lists the members. A damaged
-/// database can tell neither.
+/// This file exists while other disks may have replicas of all data, and lists the members. A
+/// damaged database could provide neither fact.
 const REPLICATED: &str = "replicated";
 
-/// The beginnings of the names of files that are set aside.
+/// The name prefixes of files that are set aside.
 const DAMAGED: &str = "damaged-";
 const STALE: &str = "stale-";
 
@@ -55,10 +57,10 @@ pub struct FolderError(String);
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
-    /// It is opened again after an error.
+    /// The open database. An error closes it, and the next use opens it again.
     file: Option<DataFile>,
     anchor: Option<Anchor>,
-    /// The database has shown damage, and has not been opened whole since then.
+    /// Whether the database has shown damage, and has not been opened intact since then.
     is_damaged: bool,
     /// The size of the database, and of the keys and values in it.
     file_bytes: u64,
@@ -72,16 +74,17 @@ pub struct Folder {
     folded_commits: u64,
     unfolded: Unfolded,
     is_replicated: bool,
-    /// The loss that the folder remembers.
+    /// The state of the data loss that the folder remembers.
     loss: OwnLoss,
-    /// Whether this start has found a loss of which other disks may have replicas.
+    /// Whether this start has found a loss of data that other disks may have replicas of.
     has_loss_with_replicas: bool,
     /// The names in [`REPLICATED`].
     members: Vec<String>,
 }
 
 impl Folder {
-    /// Locks or creates the folder of a node, and reads its rows if they fit into this memory.
+    /// Creates a node's folder if necessary, locks it, and reads its rows if they fit into
+    /// `memory`.
     pub fn open(
         path: &Path,
         cluster: &str,
@@ -141,7 +144,7 @@ impl Folder {
         };
 
         let anchor = opened.and_then(|()| {
-            // Its commits were made in this folder, and may have been acked.
+            // The commits of a foreign log were made in this folder, and may have been acked.
             if !folder.has_wal() && folder.set_foreign_wal_aside()? {
                 commits = commits.max(folder.stamp.commits + 1);
             }
@@ -155,7 +158,7 @@ impl Folder {
         Ok((folder, rows))
     }
 
-    /// Takes over this node's database, which should have this many commits. Returns its rows.
+    /// Takes over this node's database, which should have `commits` commits. Returns its rows.
     fn adopt(&mut self, file: DataFile, loaded: Loaded, commits: u64) -> Result<Rows, FileError> {
         self.stamp.commits = loaded.commits();
         if commits > self.stamp.commits {
@@ -164,7 +167,8 @@ impl Folder {
                 "the data file lacks its last commits, or the file `lock` that counts them is \
                  gone: replicas take their place, if other nodes have any. Check the disk"
             );
-            // The log may be the only evidence, and can go before a batch has stored the loss.
+            // The log may be the only evidence of the loss, and can be removed before a batch has
+            // stored the loss.
             self.with_reserve(|it| Ok(it.witness(commits)?))?;
             self.lock.sync_all()?;
         }
@@ -180,7 +184,7 @@ impl Folder {
         Ok(loaded.rows)
     }
 
-    /// Begins an empty database.
+    /// Creates an empty database.
     fn create(&mut self) -> Result<(), FileError> {
         let new = self.path.join(NEW);
         let data = self.path.join(DATA);
@@ -209,7 +213,8 @@ impl Folder {
         self.with_reserve(Self::create)
     }
 
-    /// Saves rows that have missed ends which the mesh no longer remembers, as a backup.
+    /// Saves stale rows as a backup. While the node was away, their tasks may have been finished or
+    /// their values deleted, and the mesh no longer remembers which.
     pub(super) fn set_aside(&mut self, stale: &Rows) -> Result<(), FileError> {
         let new = self.path.join(NEW);
         let path = self.unused_name(STALE);
@@ -236,8 +241,8 @@ impl Folder {
             .expect("there is no last name")
     }
 
-    /// Writes and syncs a batch, unless that takes space from the reserve. After an error, repeat
-    /// it.
+    /// Writes and syncs a batch, without using the space of the reserve. After an error, the caller
+    /// must repeat the batch.
     pub(super) fn write(&mut self, batch: &Batch) -> Result<(), FileError> {
         self.commit_beside_reserve(&batch.rows)?;
         self.note_replicas(batch)
@@ -249,7 +254,8 @@ impl Folder {
             folder.commit(rows)
         };
         match commit(self) {
-            // The rows may need the space of the log, and erasures there would free none.
+            // Close the log: the rows may need its space, and an erasure that goes to the log frees
+            // no space.
             Err(error) if error.is_full() && self.has_wal() => {
                 self.close_wal()?;
                 commit(self)
@@ -264,7 +270,7 @@ impl Folder {
         self.with_reserve(|it| Ok(it.mark_replicated(is_replicated, batch.rows.members())?))
     }
 
-    /// Repeats a write that finds the disk full, with the space of the reserve.
+    /// Runs a write. If the disk is full, releases the reserve and tries again.
     pub(super) fn with_reserve<T>(
         &mut self,
         mut write: impl FnMut(&mut Self) -> Result<T, FileError>,
@@ -275,7 +281,7 @@ impl Folder {
         }
     }
 
-    /// Writes while only this share of the reserve is held back.
+    /// Shrinks the reserve to `share` of its size for the duration of a write.
     fn borrow<T>(
         &mut self,
         share: f64,
@@ -283,26 +289,27 @@ impl Folder {
     ) -> Result<T, FileError> {
         self.reserve.release_down_to(share)?;
         let written = write(self);
-        // Other programs would take what is left.
+        // Refill at once, or other programs would take the remaining space.
         let _ = self.reserve.refill();
         written
     }
 
-    /// Shrinks the database on a full disk. Its file is sparse, so it could otherwise fail to use
-    /// its free pages, and could never pay the reserve back.
+    /// Shrinks the database on a full disk. The file is sparse, so even reusing its free pages
+    /// could otherwise fail, and the reserve could never be refilled.
     pub(super) fn reclaim(&mut self) -> Result<(), FileError> {
         let is_mostly_free = self.row_bytes < allocated_bytes(&self.path.join(DATA)) / 4;
         let share = match is_mostly_free {
             true => 0.0,
-            // A compact file doubles at its next write, and on Windows, that takes space.
+            // A compacted file doubles at its next write, and on Windows, that takes real space.
             false if cfg!(windows) => return Ok(()),
-            // It may fail, and keep what it has borrowed.
+            // The compaction may fail, and keep the space that it has borrowed.
             false => 0.75,
         };
         self.borrow(share, |it| it.with_file(DataFile::compact))
     }
 
-    /// Completes the reserve and the files with the names and the limits, as far as there is space.
+    /// Fills the reserve, and writes the files with the names and the limits, as far as space
+    /// allows.
     pub(super) fn complete(&mut self) {
         for (file, name) in [(NAME, &self.stamp.name), (CLUSTER, &self.stamp.cluster)] {
             let path = self.path.join(file);
@@ -335,13 +342,14 @@ impl Folder {
         fs4::available_space(&self.path).ok()
     }
 
-    /// The space that this node can use in all. Its own writes do not change it.
+    /// The total space that this node can use. The node's own writes do not change this number.
     pub(super) fn room_bytes(&self) -> u64 {
         let files = allocated_bytes(&self.path.join(DATA)) + allocated_bytes(&self.wal_path());
         (files + self.reserve.bytes()).saturating_add(self.free_bytes().unwrap_or(0))
     }
 
-    /// Notes the number of commits. It needs no sync, because a lower one does no harm.
+    /// Writes the number of commits to the lock file. This needs no sync, because an outdated,
+    /// lower number does no harm.
     fn witness(&mut self, commits: u64) -> io::Result<()> {
         self.lock.rewind()?;
         self.lock
@@ -436,7 +444,7 @@ pub(super) fn witnessed_for(database: &Path) -> Option<u64> {
     witnessed(&lock).filter(|_| database.ends_with(DATA))
 }
 
-/// The number of commits in the lock file, unless it has none or is damaged itself.
+/// The number of commits in the lock file, or `None` if the number is missing or damaged.
 fn witnessed(mut lock: &File) -> Option<u64> {
     let mut bytes = [[0; 8]; 2];
     let is_read = lock.read_exact(bytes.as_flattened_mut()).is_ok();

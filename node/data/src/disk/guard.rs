@@ -1,7 +1,8 @@
 //! Notices that another program has overwritten or truncated the open database.
 //!
-//! The header of a database names its last commit, so it differs in each other copy. A commit would
-//! hide that with its own header, so the check sits between redb and the file.
+//! The header of a database identifies its last commit, so any other copy has a different header.
+//! The next commit would hide the difference by writing its own header, so the check sits between
+//! redb and the file.
 
 use std::io;
 use std::ops::Bound;
@@ -19,9 +20,10 @@ const HEADER_BYTES: usize = 512;
 
 type Result<T> = std::result::Result<T, BackendError>;
 
-/// The file of a database. It compares no times or modes, which harmless programs change.
+/// The file of a database, checked for changes by other programs. The check ignores timestamps and
+/// permissions, because harmless programs change them.
 ///
-/// Invariant: it writes nothing after it has noticed a foreign change.
+/// Invariant: the guard writes nothing after it has noticed such a change.
 #[derive(Clone, Debug)]
 pub(super) struct Guard {
     device: Arc<Device>,
@@ -29,7 +31,7 @@ pub(super) struct Guard {
     paced: Arc<Mutex<Paced>>,
 }
 
-/// How this process has left the file.
+/// The state in which this process has left the file.
 #[derive(Debug, Default)]
 struct Written {
     header: Vec<u8>,
@@ -38,7 +40,7 @@ struct Written {
 }
 
 impl Guard {
-    /// Takes a file as it is.
+    /// Opens a file without checking its content.
     pub(super) fn new(path: &Path, progress: &Progress) -> Result<Self> {
         Ok(Self {
             device: Arc::new(Device::open(path)?),
@@ -47,7 +49,7 @@ impl Guard {
         })
     }
 
-    /// Takes a file that must have a database.
+    /// Opens a file that must already contain a database.
     pub(super) fn open(path: &Path, progress: &Progress) -> Result<Self> {
         let guard = Self::new(path, progress)?;
         // redb would take an empty file for a new database.

@@ -12,13 +12,14 @@ use crate::gossip::view::View;
 
 const MEMBERS: &str = "members";
 
-/// It gets its name when it is complete.
+/// The temporary name of the file while it is being written.
 const NEW: &str = "members.new";
 
 /// Gossip stores 64 addresses at most.
 const MAX_BYTES: u64 = 64 << 10;
 
-/// Keeps the file up to date. Without it, a node only depends on its seeds, so errors stop nothing.
+/// Keeps the file up to date. Errors are not fatal, because a node without the file can still join
+/// through its seeds.
 pub(super) struct MembersFile {
     folder: PathBuf,
     views: watch::Receiver<Arc<View>>,
@@ -34,7 +35,8 @@ impl MembersFile {
         }
     }
 
-    /// Gossip publishes at least once a second, so a write that fails is repeated.
+    /// Writes the file if the members have changed. Gossip publishes a view at least once a second,
+    /// so a failed write is soon repeated.
     pub(super) fn update(&mut self) {
         let latest = self.views.borrow_and_update();
         let stored = latest
@@ -65,7 +67,7 @@ impl MembersFile {
     }
 }
 
-/// The content of the file, or nothing.
+/// The content of the members file, or no bytes if it cannot be read.
 pub fn stored_members(folder: &Path) -> Vec<u8> {
     let mut bytes = Vec::new();
     let file = File::open(folder.join(MEMBERS));

@@ -1,4 +1,5 @@
-//! Estimates the memory that merging a disk takes, so that a node can refuse instead of crashing.
+//! Estimates the memory needed to load and merge a disk's rows, so that a node can refuse them
+//! instead of crashing.
 
 use std::fs;
 use std::path::Path;
@@ -8,15 +9,16 @@ use super::file::FileError;
 /// The file of a data folder with the [`Limits`] of the node's last run.
 const LIMITS: &str = "limits";
 
-/// What a node needs for itself. One with a low limit gets by with half of that limit.
+/// The memory that a node needs without any data. Under a low limit, half of the limit is enough.
 const BASE_BYTES: u64 = 64 << 20;
 
-/// The kinds of the rows of a partition and of an entry, and the length of an entry's rank.
+/// The first key byte of a partition's row and of an entry's row, and the length of an entry's
+/// rank.
 const PARTITION: u8 = 5;
 const ENTRY: u8 = 6;
 const RANK_BYTES: usize = 24;
 
-/// The measured memory beside the stored bytes.
+/// The measured memory overhead of a row, a topic and a partition, on top of the stored bytes.
 const ROW_BYTES: u64 = 384;
 const TOPIC_BYTES: u64 = 768;
 const PARTITION_BYTES: u64 = 4096;
@@ -24,9 +26,9 @@ const PARTITION_BYTES: u64 = 4096;
 /// The memory limits of a node in bytes. `u64::MAX` stands for no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// The limit that the budgets follow. It may be exceeded for a moment.
+    /// The limit from which the memory budgets are derived. It may be exceeded for a moment.
     soft: u64,
-    /// The limit that aborts the process.
+    /// The limit at which the process aborts.
     hard: u64,
 }
 
@@ -49,8 +51,8 @@ impl Limits {
         })
     }
 
-    /// The limits to check a folder's data against. Data that the node has held within the same
-    /// limits is known to fit, so an estimate must not keep it from starting.
+    /// The limits to check a folder's data against. If the node has last run with the same or lower
+    /// limits, the data is known to fit, and an estimate must not prevent the start.
     pub(super) fn to_check_in(self, folder: &Path) -> Self {
         match Self::noted_in(folder) {
             Some(last) if self.soft >= last.soft && self.hard >= last.hard => Self::NONE,
@@ -58,7 +60,8 @@ impl Limits {
         }
     }
 
-    /// Notes that the node runs with these limits. Without the note, the next start estimates.
+    /// Records in the folder that the node runs with these limits. If that fails, the next start
+    /// relies on the estimate.
     pub(super) fn note_in(self, folder: &Path) {
         if Self::noted_in(folder) != Some(self) {
             let text = format!("{} {}\n", self.soft, self.hard);
@@ -116,7 +119,7 @@ impl Estimate {
         for (bytes, limit) in [(self.lasting, soft), (self.peak, hard)] {
             if bytes > limit - BASE_BYTES.min(limit / 2) {
                 return Err(FileError::TooLarge {
-                    // The advice has a margin, so that the next start succeeds.
+                    // The error asks for some extra memory, so that the next start succeeds.
                     needed_mib: (2 * BASE_BYTES + self.peak + self.peak / 4) >> 20,
                     limit_mib: limit >> 20,
                 });

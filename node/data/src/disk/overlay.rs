@@ -1,6 +1,7 @@
 //! Lets redb open a database without locking or changing its file.
 //!
-//! Only a writer can recover the file of a node that has crashed, so the writes stay in memory.
+//! After a crash, redb has to write to the file in order to recover it. These writes stay in
+//! memory.
 
 use std::fs::File;
 use std::io;
@@ -13,7 +14,7 @@ use redb::{BackendError, StorageBackend};
 
 type Result<T> = std::result::Result<T, BackendError>;
 
-/// A file that is only read, and the changes to it.
+/// A read-only file, and the changes that redb has made to it in memory.
 #[derive(Debug)]
 pub(super) struct Overlay {
     file: FileBackend,
@@ -24,13 +25,13 @@ pub(super) struct Overlay {
 #[derive(Debug)]
 struct Changes {
     length: u64,
-    /// The bytes of the file that were never truncated.
+    /// How many bytes at the start of the file were never truncated.
     intact: u64,
-    /// With their offsets, oldest first.
+    /// The writes with their offsets, oldest first.
     writes: Vec<(u64, Vec<u8>)>,
 }
 
-/// Whether a process may have this database open. The question takes no lock.
+/// Whether a process may have this database open. The check takes no lock.
 pub(super) fn may_be_in_use(path: &Path) -> bool {
     let query = |file| FileBackend::new(file).query_lock_range(Unbounded, Unbounded);
     File::open(path).is_ok_and(|file| query(file).unwrap_or(true))

@@ -8,14 +8,15 @@ use redb::{BackendError, StorageBackend};
 
 use super::progress::{PART_BYTES, Progress};
 
-/// Invariant: no sync has more than one part to write, and none succeeds after one has failed.
+/// Invariant: a sync has at most one part to write, and no sync succeeds after one has failed.
 #[derive(Debug, Default)]
 pub(super) struct Paced {
     progress: Progress,
-    /// The bytes since the last sync.
+    /// The bytes written and read since the last sync.
     written: usize,
     read: usize,
-    /// The system reports lost pages only once, and redb may repeat a write that has failed.
+    /// The error of the first failed sync. It is remembered because the system reports lost pages
+    /// only once, and redb may repeat a write that has failed.
     failure: Option<(ErrorKind, String)>,
 }
 
@@ -45,7 +46,7 @@ impl Paced {
         Ok(())
     }
 
-    /// A large erasure reads many pages, and writes few.
+    /// Counts reads as progress, too, because a large erasure reads many pages and writes few.
     pub(super) fn note_read(&mut self, bytes: usize) {
         self.read += bytes;
         if self.read >= PART_BYTES {
@@ -75,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// The end of the written bytes, and where it was at each sync. The third sync fails.
+    /// Records where the written bytes end, now and at each sync. The third sync fails.
     #[derive(Debug, Default)]
     struct Recorder(Mutex<(usize, Vec<usize>)>);
 

@@ -1,4 +1,4 @@
-//! Tells a disk that has much to do from one that hangs.
+//! Distinguishes a busy disk from a disk that hangs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,10 +7,10 @@ use std::time::Instant;
 
 use tokio::sync::watch;
 
-/// Long work is synced and reported in parts of this size. A small cloud disk takes 0.1 s for one.
+/// Long work is synced and reported in parts of this size. A small cloud disk needs 0.1 s per part.
 pub(super) const PART_BYTES: usize = 4 << 20;
 
-/// The work of a disk. All clones share it.
+/// The progress of a disk's work. All clones share the same state.
 ///
 /// Invariant: after a failure, no part counts until a batch succeeds. Otherwise, a batch that
 /// always fails near its end would make progress for ever.
@@ -25,14 +25,14 @@ struct Shared {
 }
 
 impl Progress {
-    /// The disk has synced or read a part.
+    /// Records that the disk has synced or read a part.
     pub(super) fn note_part(&self) {
         if !self.0.has_failed.load(Relaxed) {
             self.0.part_at.send_replace(Some(Instant::now()));
         }
     }
 
-    /// When it last did.
+    /// Watches the time at which the disk last completed a part.
     pub(super) fn parts(&self) -> watch::Receiver<Option<Instant>> {
         self.0.part_at.subscribe()
     }

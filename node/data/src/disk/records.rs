@@ -1,28 +1,28 @@
-//! The bytes of the write-ahead log: see docs/design/storage-format.md.
+//! The encoding of the write-ahead log: see docs/design/storage-format.md.
 
 use std::ops::Range;
 
 use bytes::{Buf, BufMut};
 use zmesh_core::disk::{Rows, Write};
 
-/// Each record begins a page. So a torn write cannot damage an earlier record.
+/// Each record starts on a new page, so a torn write cannot damage an earlier record.
 pub const PAGE_BYTES: usize = 4096;
 
-/// A larger batch gains little from the log, and would be written twice.
+/// The largest batch that goes to the log. A larger one would gain little, and be written twice.
 const MOST_BYTES: usize = 256 << 10;
 
 const MAGIC: &[u8] = b"zmesh write-ahead log\n";
 const HASH_BYTES: usize = 16;
 
-/// The hash, the number and the length, with which a record begins.
+/// The size of a record's header: its hash, its number and its length.
 const HEAD_BYTES: usize = HASH_BYTES + 8 + 4;
 
 const PUT: u8 = 1;
 const ERASE: u8 = 2;
 const ERASE_RANGE: u8 = 3;
 
-/// The random key of one log's hashes. Its database has it, too. So neither the records of another
-/// log nor bytes from a message can pass for a record.
+/// The random key of one log's hashes, which is also stored in the log's database. Because of the
+/// key, neither another log's records nor the bytes of a message can pass for a record.
 pub type WalKey = [u8; 32];
 
 /// One change to the table of rows.
@@ -32,13 +32,14 @@ pub enum Change<'a> {
     Put(&'a [u8], &'a [u8]),
     /// A key.
     Erase(&'a [u8]),
-    /// The first key, and the key after the last.
+    /// The first key of the range, and its exclusive end.
     EraseRange(&'a [u8], &'a [u8]),
 }
 
 impl Change<'_> {
-    /// The work that it causes in a fold, in single rows. The keys of a run of finished tasks
-    /// differ only in their last number, and such a range takes a quarter of the time of its rows.
+    /// The cost of folding this change, where a single row counts as 1. The keys of a run of
+    /// finished tasks differ only in their last number, and erasing such a range takes a quarter of
+    /// the time of erasing its rows one by one.
     fn work(self) -> usize {
         if let Self::EraseRange(from, to) = self
             && let Some((queue, first)) = from.split_last_chunk()
@@ -54,7 +55,7 @@ impl Change<'_> {
 
 /// The changes of one commit.
 ///
-/// Invariant: `bytes` consists of whole changes, and `work` is the sum of theirs.
+/// Invariant: `bytes` consists of whole changes, and `work` is the sum of their costs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     number: u64,
@@ -65,16 +66,17 @@ pub struct Record {
 /// The records of a log that are not yet folded into its database.
 #[derive(Debug, Default)]
 pub struct Tail {
-    /// The commits that follow the last one of the database, without a hole.
+    /// The commits that follow the database's last commit, without a gap.
     pub records: Vec<Record>,
-    /// The highest number of any record that is intact, or may be on a missing page. If it is not
-    /// in `records`, some are lost: a record is written only after the previous one is synced.
+    /// The highest number of any record that is intact, or may be on a missing page. If `records`
+    /// does not reach this number, records are lost, because a record is written only after the
+    /// previous one is synced.
     pub highest: u64,
     /// Where the record after `records` would be.
     pub(super) next: Range<usize>,
-    /// The database has a log, but that file is gone or another one.
+    /// Whether the database refers to a log, but the file is gone or is a different log.
     pub is_absent: bool,
-    /// The file is empty. That is how an operator gives up a lost log.
+    /// Whether the file is empty. An operator gives up a lost log by putting an empty file there.
     pub is_given_up: bool,
 }
 
@@ -102,7 +104,7 @@ impl Record {
         Self::with_bytes(number, bytes)
     }
 
-    /// Takes encoded changes, unless they are malformed.
+    /// Creates a record from encoded changes. Returns `None` if they are malformed.
     pub fn decode(number: u64, bytes: &[u8]) -> Option<Self> {
         Self::with_bytes(number, bytes.into())
     }
@@ -120,33 +122,33 @@ impl Record {
         })
     }
 
-    /// The number of its commit.
+    /// The number of the record's commit.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// Its changes, in the order in which they apply.
+    /// The record's changes, in the order in which they apply.
     pub fn changes(&self) -> impl Iterator<Item = Change<'_>> {
         let mut rest = &self.bytes[..];
         std::iter::from_fn(move || take_change(&mut rest))
     }
 
-    /// Its encoded changes.
+    /// The encoded changes.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The work that it causes in a fold, in single rows.
+    /// The cost of folding this record, where a single row counts as 1.
     pub(super) fn work(&self) -> usize {
         self.work
     }
 
-    /// The bytes that it takes in the log.
+    /// The bytes that the record occupies in the log.
     pub(super) fn size(&self) -> usize {
         (HEAD_BYTES + self.bytes.len()).next_multiple_of(PAGE_BYTES)
     }
 
-    /// What is written to the log with this key.
+    /// Encodes the record as whole pages, for the log with this key.
     pub fn to_pages(&self, key: &WalKey) -> Vec<u8> {
         let mut pages = Vec::with_capacity(self.size());
         pages.put_bytes(0, HASH_BYTES);
@@ -197,7 +199,7 @@ pub fn first_page(key: &WalKey) -> Vec<u8> {
     page
 }
 
-/// The key that a log states itself.
+/// The key in a log's first page.
 pub(super) fn key_in(log: &[u8]) -> Option<WalKey> {
     log.strip_prefix(MAGIC)?.first_chunk().copied()
 }
@@ -212,7 +214,8 @@ fn intact_record<'a>(bytes: &'a [u8], key: &WalKey) -> Option<(u64, &'a [u8])> {
     (hash_of(key, hashed) == *hash).then_some((number, changes))
 }
 
-/// The size that the record at the start of `bytes` states, if it is the one after `previous`.
+/// The size in the header of the record at the start of `bytes`, if the record's number follows
+/// `previous`.
 fn stated_size(bytes: &[u8], previous: u64) -> Option<usize> {
     let mut head = bytes.get(HASH_BYTES..)?;
     let is_next = head.try_get_u64().ok() == previous.checked_add(1);

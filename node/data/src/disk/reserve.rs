@@ -4,13 +4,13 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// It takes an eighth of the free space within these bounds, but never more than half.
+/// The reserve takes an eighth of the free space, within these bounds, but never more than half.
 const MIN_BYTES: u64 = 1 << 20;
 const MAX_BYTES: u64 = 8 << 20;
 
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// Invariant: the size that it must have only grows while the node runs.
+/// Invariant: `wanted_bytes` never shrinks while the node runs.
 #[derive(Debug)]
 pub(super) struct Reserve {
     path: PathBuf,
@@ -33,23 +33,23 @@ impl Reserve {
         self.bytes
     }
 
-    /// Adapts it to the free space.
+    /// Adapts the size of the reserve to the free space.
     pub(super) fn fit(&mut self, free_bytes: u64) {
         self.bytes = size(&self.path);
         let free = free_bytes.saturating_add(self.bytes);
         let share = (free / 8).clamp(MIN_BYTES, MAX_BYTES).min(free / 2);
         self.wanted_bytes = self.wanted_bytes.max(share - share % BLOCK_BYTES as u64);
-        // The next batch reports an error.
+        // If this fails, the next batch reports the error.
         let _ = self.refill();
     }
 
-    /// Takes back what it has released, or as much of that as is free.
+    /// Grows the file back to its wanted size, or as far as the free space allows.
     pub(super) fn refill(&mut self) -> io::Result<()> {
         if self.bytes >= self.wanted_bytes {
             return Ok(());
         }
         let mut file = File::options().create(true).append(true).open(&self.path)?;
-        // Some file systems store zeros and repeated blocks in no space.
+        // Write random bytes, because some file systems use no space for zeros or repeated blocks.
         let seed = rand::random::<[u8; 32]>();
         let mut noise = blake3::Hasher::new_keyed(&seed).finalize_xof();
         let mut block = vec![0; BLOCK_BYTES];
@@ -62,14 +62,14 @@ impl Reserve {
         Ok(())
     }
 
-    /// Releases all but this share of its full size.
+    /// Shrinks the file to `share` of its full size.
     pub(super) fn release_down_to(&mut self, share: f64) -> io::Result<()> {
         let bytes = (self.wanted_bytes as f64 * share) as u64;
         if bytes < self.bytes {
             let file = File::options().write(true).open(&self.path)?;
             file.set_len(bytes)?;
             self.bytes = bytes;
-            // A journaling file system reuses the space only after this.
+            // A journaling file system reuses the space only after a sync.
             file.sync_all()?;
         }
         Ok(())

@@ -12,8 +12,8 @@ use super::records::{Change, Record};
 
 pub(super) type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
-/// The rows of this many bytes are sorted and inserted together. A row of this size is inserted
-/// alone, which saves a copy of it.
+/// Rows are collected up to this many bytes, and then sorted and inserted together. A row of at
+/// least this size is inserted alone, which avoids copying it.
 const SORTED_BYTES: usize = 1 << 20;
 
 /// Rows to insert, in one buffer.
@@ -43,8 +43,8 @@ impl Puts {
     }
 }
 
-/// Applies the changes of one batch. It has each key once, and erases a range before it writes into
-/// it. So the rows to insert can wait.
+/// Applies the changes of one batch. Inserts can be deferred, because a batch has each key only
+/// once, and erases a range before it writes into that range.
 struct Applier<'a, 't> {
     table: &'a mut Table<'t>,
     checked: &'a Checked,
@@ -92,7 +92,7 @@ impl<'a, 't> Applier<'a, 't> {
     }
 }
 
-/// Returns by how many bytes the rows have grown.
+/// Applies a batch to the table. Returns by how many bytes the rows have grown.
 pub(super) fn write_rows(
     table: &mut Table<'_>,
     rows: &Rows,
@@ -108,7 +108,7 @@ pub(super) fn write_rows(
     applier.finish()
 }
 
-/// The same for records of the write-ahead log.
+/// Applies records of the write-ahead log. Returns by how many bytes the rows have grown.
 pub(super) fn write_records(table: &mut Table<'_>, records: &[Record]) -> Result<i64, Error> {
     let mut growth = 0;
     for record in records {
@@ -119,7 +119,8 @@ pub(super) fn write_records(table: &mut Table<'_>, records: &[Record]) -> Result
     Ok(growth)
 }
 
-/// Gives the next rows from a key on their checksums. Returns which rows have one then.
+/// Adds checksums to the next group of rows, starting at the key `from`. Returns which rows have a
+/// checksum afterwards.
 pub(super) fn add_checksums(table: &mut Table<'_>, from: &[u8]) -> Result<Checked, Error> {
     let mut rows = Puts::default();
     let mut checked = Checked::All;
@@ -134,7 +135,7 @@ pub(super) fn add_checksums(table: &mut Table<'_>, from: &[u8]) -> Result<Checke
         rows.add(key, value, &Checked::All);
     }
 
-    // Rows that grow in place would split each full page into two.
+    // Erase the rows first. If they grew in place, each full page would be split in two.
     if let Some((last, _)) = rows.iter().next_back() {
         table.retain_in(from..=last, |_, _| false)?;
     }

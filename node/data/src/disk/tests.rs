@@ -1,6 +1,6 @@
 //! Cuts the power at every write and sync of a short history, and makes each of them fail.
 //!
-//! A cut drops or tears what was not synced, which the end of a process does not.
+//! Unlike a killed process, a power cut drops or tears the data that was not synced.
 
 #[cfg(test)]
 mod damage;
@@ -34,7 +34,8 @@ const SECTOR_BYTES: usize = 512;
 /// The number of batches in the history.
 const BATCHES: u64 = 26;
 
-/// After a failed step, the power is cut at this many further ones, and after some batches.
+/// After a failed step, the power is cut at each of this many further steps, and after some
+/// batches.
 const RECOVERY_STEPS: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -48,14 +49,14 @@ type Files = BTreeMap<&'static str, Vec<u8>>;
 
 /// A moment at which the power fails.
 struct Cut {
-    /// The content that the disk is sure to have, of the files whose names it is sure to have.
+    /// The synced content of the files whose names are also synced.
     synced: Files,
-    /// What the system has.
+    /// The files as the operating system's cache has them.
     cached: Files,
     acked: u64,
 }
 
-/// The disk under the folder that this thread writes.
+/// A model of the disk under the folder that this thread writes to.
 #[derive(Default)]
 struct Disk {
     folder: PathBuf,
@@ -66,9 +67,9 @@ struct Disk {
     steps: Vec<Step>,
     /// The step that fails, and how.
     fault: Option<(usize, io::ErrorKind)>,
-    /// Another program has filled the disk. Only the room in the log is left.
+    /// Whether another program has filled the disk, so that only the log's spare space is left.
     is_full: bool,
-    /// Each write and sync fails.
+    /// Whether every write and sync fails.
     is_broken: bool,
     cuts: Vec<Cut>,
 }
@@ -132,7 +133,7 @@ fn with_disk(change: impl FnOnce(&mut Disk)) {
     DISK.with_borrow_mut(|disk| disk.iter_mut().next().map(change));
 }
 
-/// A file without the room behind the records of a log.
+/// Reads a file. For a log, this omits the spare space behind the records.
 fn read(folder: &Path, name: &'static str) -> Option<(&'static str, Vec<u8>)> {
     use std::io::Read;
     let most = if name == WAL { 1 << 16 } else { u64::MAX };
@@ -172,8 +173,8 @@ fn put_task(rows: &mut Rows, id: u64, body: &[u8]) {
     rows.read(&key, &value).unwrap();
 }
 
-/// What these batches write. Each adds a task, and overwrites task 0, so their order matters. Some
-/// take several pages of the log, and one is too large for it.
+/// The rows that these batches write. Each batch adds a task and overwrites task 0, so their order
+/// matters. Some batches take several pages of the log, and one is too large for the log.
 fn rows_of(numbers: RangeInclusive<u64>) -> Rows {
     let mut rows = Rows::default();
     put_task(&mut rows, 0, &[*numbers.end() as u8]);
@@ -199,8 +200,8 @@ fn state(batches: u64) -> Rows {
     rows
 }
 
-/// Does what the disk thread does: it repeats a batch until that succeeds, and ignores errors of
-/// the upkeep.
+/// Commits batches as the disk thread does: repeats a batch until it succeeds, and ignores errors
+/// of the upkeep.
 fn commit(folder: &mut Folder, numbers: RangeInclusive<u64>) {
     for number in numbers {
         if folder.commit(&batch(number)).is_err() {
@@ -226,7 +227,7 @@ fn crashed() -> Files {
     files_in(place.path())
 }
 
-/// A start after a crash, folds for all reasons, and an orderly stop.
+/// Runs the history: a start after a crash, a fold for each possible reason, and a clean stop.
 fn run_history(fault: Option<(usize, io::ErrorKind)>) -> Disk {
     let files = crashed();
     let place = folder_with(&files);
@@ -250,7 +251,8 @@ fn run_history(fault: Option<(usize, io::ErrorKind)>) -> Disk {
 }
 
 impl Cut {
-    /// The files afterwards, if each unsynced sector and name reaches the disk with this chance.
+    /// The files after the power cut, if each unsynced sector and file name reaches the disk with
+    /// the probability `chance`.
     fn outcome(&self, chance: f64, random: &mut StdRng) -> Files {
         let mut files = Files::new();
         for name in [DATA, WAL, LOCK] {

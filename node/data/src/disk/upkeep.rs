@@ -10,23 +10,26 @@ use super::wal::can_fold_into;
 /// A step of the migration needs less free space than this, unless it meets a larger row.
 const MIGRATION_BYTES: u64 = 4 << 20;
 
-/// A file shrinks when it has been this much larger than its rows for this long.
+/// The file is compacted once it has been larger than `rows * SLACK_FACTOR + SLACK_BYTES` for
+/// `SHRINK_AFTER`.
 const SLACK_FACTOR: u64 = 8;
 const SLACK_BYTES: u64 = 4 << 20;
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
 
-/// Acks wait while a file shrinks, and that may move all rows. A small cloud disk moves the first
-/// amount in half a second. The second applies if the file is larger than the free space.
+/// A file is compacted only if its rows fit into these limits, because acks wait meanwhile, and all
+/// rows may have to move. A small cloud disk moves `MAX_MOVED_BYTES` in half a second. The higher
+/// limit applies if the file is larger than the free space.
 const MAX_MOVED_BYTES: u64 = 12 << 20;
 const MAX_MOVED_FOR_SPACE_BYTES: u64 = 128 << 20;
 
-/// The write-ahead log holds 34 MiB, and delays the erasures that make room. So it begins only with
-/// the first amount of free space, and ends below the second.
+/// The write-ahead log occupies 34 MiB, and delays the erasures that make room. So it is opened
+/// only with `WAL_FROM_BYTES` of free space, and closed below `WAL_UNTIL_BYTES`.
 const WAL_FROM_BYTES: u64 = 256 << 20;
 const WAL_UNTIL_BYTES: u64 = 64 << 20;
 
-/// A log that does not fill is folded after the first time, because its erasures may let the
-/// database shrink. If that is large enough to shrink, a pause of the second time suffices.
+/// A log that does not fill is folded after `FOLD_AFTER`, because its erasures may let the database
+/// shrink. If the database is large enough to shrink, the log is also folded after
+/// `FOLD_AFTER_PAUSE` without a write.
 const FOLD_AFTER: Duration = Duration::from_secs(60);
 const FOLD_AFTER_PAUSE: Duration = Duration::from_secs(10);
 
@@ -36,12 +39,13 @@ const TEND_EVERY: Duration = Duration::from_secs(1);
 /// The pause after an error, and after the file has shrunk.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Invariant: no batch depends on its work, so its errors only make it pause.
+/// Invariant: no batch depends on the upkeep, so an error only pauses the upkeep.
 pub(super) struct Upkeep {
-    /// When the file was last seen with a fitting size.
+    /// When the file was last found to need no compaction.
     fitted_at: Instant,
     paused_until: Instant,
-    /// When the log is due. A node that has not written a batch yet leaves it alone.
+    /// When to reconsider the log next. `None` until the first batch: before that, the node leaves
+    /// the log alone.
     wal_at: Option<Instant>,
 }
 
@@ -59,7 +63,7 @@ impl Upkeep {
         self.wal_at.get_or_insert_with(Instant::now);
     }
 
-    /// Takes the next step, if one is due. Returns whether it has.
+    /// Takes the next step, if one is due. Returns whether it has tried to migrate or compact.
     pub(super) fn step(&mut self, folder: &mut Folder) -> bool {
         let now = Instant::now();
         if self.wal_at.is_some_and(|it| it <= now) {
@@ -100,7 +104,7 @@ impl Upkeep {
     }
 }
 
-/// Opens, closes or folds the log, as is due with this much free space at this time.
+/// Opens, closes or folds the log if that is due, given the free space and the time.
 pub(super) fn tend_wal(folder: &mut Folder, free: u64, now: Instant) -> Result<(), FileError> {
     if !folder.has_wal() {
         if free >= WAL_FROM_BYTES && folder.is_migrated() && can_fold_into(folder.file_bytes()) {

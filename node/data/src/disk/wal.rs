@@ -1,5 +1,5 @@
-//! The file of the write-ahead log. A small commit is one page and one sync here, and about eight
-//! pages and two syncs in the database.
+//! The file of the write-ahead log. A small commit costs one page and one sync in the log, but
+//! about eight pages and two syncs in the database.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
@@ -12,38 +12,38 @@ use super::device::Device;
 use super::file::{FileError, create_private, is_bad_sector, sync_parent};
 use super::records::{PAGE_BYTES, Record, Tail, WalKey, first_page, key_in};
 
-/// The part of the file with the first page and the records. The tests of power failures fill it
-/// several times, and stop at each of its writes.
+/// The size of the part of the file that holds the first page and the records. It is small in
+/// tests, because the tests of power failures fill it several times, and stop at each write.
 const RECORDS_BYTES: usize = PAGE_BYTES * if cfg!(test) { 8 } else { 512 };
 
-/// The most changed rows between two folds. This bounds the space of a fold, and its time unless
-/// it erases long histories.
+/// The most changed rows between two folds. This bounds the space that a fold needs. It also bounds
+/// the fold's duration, unless the fold erases long histories.
 const MOST_CHANGES: usize = 6144;
 
-/// The space that the file holds behind its records, for a fold on a full disk. Each change may
+/// The spare space behind the records, which is released for a fold on a full disk. Each change may
 /// rewrite a page of the database, and new pages may stay mostly empty.
 const ROOM_BYTES: usize = MOST_CHANGES * PAGE_BYTES + 4 * RECORDS_BYTES;
 
-/// So many bytes of a page tell it from that of any other log or commit.
+/// This many bytes are enough to distinguish a page from that of any other log or commit.
 const MARK_BYTES: usize = 64;
 
-/// A log that takes records.
+/// A log that is open for appending.
 ///
-/// Invariant: the file has all its pages on the disk, so a sync of a record changes no metadata.
-/// After an error, it must be dropped.
+/// Invariant: all pages of the file are allocated on the disk, so syncing a record changes no
+/// metadata. After an error, the `Wal` must be dropped.
 #[derive(Debug)]
 pub(super) struct Wal {
     path: PathBuf,
     device: Device,
     anchor: Anchor,
     key: WalKey,
-    /// Where the next record goes, and how many rows are changed before it.
+    /// The offset of the next record, and the number of rows changed since the last fold.
     end: usize,
     changes: usize,
     last: Mark,
 }
 
-/// The beginning of what was written last. If it is gone, another program has written the file.
+/// The first bytes of the last write. If they change, another program has written to the file.
 #[derive(Debug)]
 struct Mark {
     offset: usize,
@@ -65,7 +65,8 @@ impl Wal {
         let key = rand::random();
         let first = first_page(&key);
         device.write(0, &first)?;
-        // A longer write would give the cache larger units, each of which gets dirty as a whole.
+        // Write single pages. After a longer write, the page cache would use larger units, each of
+        // which gets dirty as a whole.
         for offset in (PAGE_BYTES..RECORDS_BYTES).step_by(PAGE_BYTES) {
             device.write(offset as u64, &[0; PAGE_BYTES])?;
         }
@@ -95,7 +96,7 @@ impl Wal {
         self.end + record.size() <= RECORDS_BYTES && record.work() <= MOST_CHANGES - self.changes
     }
 
-    /// Writes and syncs a record that it has room for.
+    /// Writes and syncs a record. The log must have room for it.
     pub(super) fn append(&mut self, record: &Record) -> Result<(), FileError> {
         let pages = record.to_pages(&self.key);
         self.device.write(self.end as u64, &pages)?;
@@ -108,14 +109,14 @@ impl Wal {
         Ok(())
     }
 
-    /// Begins again at the first page, because the database has synced all records.
+    /// Starts again at the beginning of the log, once the database has synced all records.
     pub(super) fn rewind(&mut self) {
         self.end = PAGE_BYTES;
         self.changes = 0;
         self.last = Mark::of(0, &first_page(&self.key));
     }
 
-    /// Fails if another program has removed, overwritten or truncated it.
+    /// Fails if another program has removed, overwritten or truncated the file.
     pub(super) fn verify(&self) -> Result<(), FileError> {
         let mut found = [0; MARK_BYTES];
         self.device.read(self.last.offset as u64, &mut found)?;
@@ -126,8 +127,8 @@ impl Wal {
     }
 }
 
-/// Whether a fold into a database of this size stays below `ulimit -f`. No room in the log helps
-/// against that limit. The database grows by doubling.
+/// Whether a fold into a database of this size stays below `ulimit -f`, given that the database
+/// grows by doubling. The log's spare space does not help against that limit.
 pub(super) fn can_fold_into(file_bytes: u64) -> bool {
     #[cfg(unix)]
     let limit = rustix::process::getrlimit(rustix::process::Resource::Fsize).current;
@@ -156,12 +157,13 @@ pub(super) fn read(path: &Path, key: &WalKey, commits: u64) -> io::Result<Tail> 
     }
 }
 
-/// Whether a log may have more than this many commits, whatever its database is.
+/// Whether a log may have more than this many commits, whichever database it belongs to.
 pub(super) fn may_exceed(path: &Path, commits: u64) -> io::Result<bool> {
     let log = Content::read(path)?.bytes;
     Ok(match key_in(&log) {
         Some(key) => Tail::parse(&log, &key, 0).highest > commits,
-        // Its database still has the key.
+        // The first page has no key, but the log's database still has it, so any data may be a
+        // record.
         None => log.iter().skip(PAGE_BYTES).any(|it| *it != 0),
     })
 }
@@ -171,7 +173,7 @@ pub(super) fn release_room(path: &Path) -> io::Result<()> {
     let file = File::options().write(true).open(path)?;
     if file.metadata()?.len() > RECORDS_BYTES as u64 {
         file.set_len(RECORDS_BYTES as u64)?;
-        // A journaling file system reuses the space only after this.
+        // A journaling file system reuses the space only after a sync.
         file.sync_all()?;
     }
     Ok(())
@@ -209,8 +211,8 @@ impl Content {
         Ok(Self { bytes, missing })
     }
 
-    /// A missing page counts as a lost record only where the next one would be. Other pages have
-    /// none that counts.
+    /// Parses the log. A missing page counts as a lost record only if the next record would be on
+    /// it. Other missing pages hold no record that matters.
     fn tail(&self, key: &WalKey, commits: u64) -> Tail {
         let mut tail = Tail::parse(&self.bytes, key, commits);
         if !tail.is_given_up && self.missing.iter().any(|it| tail.next.contains(it)) {

@@ -1,7 +1,8 @@
 //! The disk thread. It writes one batch at a time, and repeats it until it succeeds.
 //!
-//! While a batch does not fit, its erasures are written with the space of the reserve, and it
-//! absorbs the later changes. So finished tasks stay finished, and make room for it.
+//! While a batch does not fit on the disk, its erasures are written with the space of the reserve,
+//! and later changes are merged into the batch. So finished tasks stay finished, and make room for
+//! the batch.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -21,25 +22,27 @@ use crate::gossip::view::View;
 use crate::metrics::{DISK_SYNC, Metrics};
 use crate::report;
 
-/// How often a failed batch is repeated, and how often the log says so.
+/// How often a failed batch is repeated, and how often the failure is logged.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
-/// How often a batch that does not fit asks for later erasures.
+/// How often a batch that does not fit fetches the later changes, to write their erasures.
 const ERASE_EVERY: Duration = Duration::from_millis(200);
 
 /// How often the free space is read.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How many syncs tell whether a disk is slow, and for how long.
+/// How many of the latest syncs decide whether a disk is slow, and how long a sync counts.
 const COMPARED_SYNCS: usize = 5;
 const COMPARED_FOR: Duration = Duration::from_secs(60);
 
-/// A larger batch counts with its time for this many bytes. A busy disk is not a slow one.
+/// The sync time of a larger batch is scaled down to this many bytes, so that a busy disk does not
+/// count as slow.
 const COMPARED_BYTES: f64 = (1 << 20) as f64;
 
-/// How long a stopping node waits until the database is closed. An open one is recovered later. It
-/// waits less if a batch is not written by then, because the disk has probably failed.
+/// How long a stopping node waits for the database to close. A database that stays open is
+/// recovered at the next start. If a batch is still unwritten after the shorter timeout, the node
+/// stops waiting, because the disk has probably failed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const FAILED_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -50,14 +53,15 @@ enum Command {
     Verify(oneshot::Sender<()>),
 }
 
-/// What has become of a batch.
+/// The result of writing a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Written {
-    /// It does not fit. The thread keeps it, and expects the later changes.
+    /// Whether the disk is too full for the batch. The thread then keeps the batch, and expects the
+    /// later changes.
     pub(crate) is_full: bool,
-    /// The space that the node can use in all.
+    /// The total space that the node can use.
     pub(crate) room_bytes: u64,
-    /// The part of it that is free, if the system tells that.
+    /// The free part of `room_bytes`, if the system reports it.
     pub(crate) free_bytes: Option<u64>,
 }
 
@@ -71,7 +75,7 @@ struct Status {
 }
 
 impl Status {
-    /// The median, in which missing syncs count as fast.
+    /// The median time of the recent syncs. If there are too few, the missing ones count as fast.
     fn usual_sync(&self) -> Option<Duration> {
         let recent = self.syncs.iter().filter(|it| it.0.elapsed() < COMPARED_FOR);
         let mut times = Vec::from_iter(recent.map(|it| it.1));
@@ -80,7 +84,7 @@ impl Status {
     }
 }
 
-/// A handle to the disk thread, which ends with it.
+/// A handle to the disk thread. Dropping the handle ends the thread.
 #[derive(Debug)]
 pub(crate) struct Writer {
     jobs: Option<mpsc::Sender<Command>>,
@@ -144,7 +148,7 @@ impl Writer {
         written.await.ok()
     }
 
-    /// Whether the disk has lost what it had synced.
+    /// Watches whether the disk has lost synced data.
     pub(crate) fn loss(&self) -> watch::Receiver<bool> {
         self.is_lost.clone()
     }
@@ -154,7 +158,7 @@ impl Writer {
         self.parts.clone()
     }
 
-    /// The answer comes when [`Writer::loss`] is up to date.
+    /// Asks the thread to verify its files. The answer comes when [`Writer::loss`] is up to date.
     pub(crate) fn verify(&self) -> Option<oneshot::Receiver<()>> {
         let (done, verified) = oneshot::channel();
         self.jobs.as_ref()?.send(Command::Verify(done)).ok()?;
@@ -188,7 +192,7 @@ impl Drop for Writer {
     }
 }
 
-/// Returns whether the disk thread has ended.
+/// Waits for the disk thread to end. Returns whether it has ended in time.
 fn wait_for_close(ends_within: impl Fn(Duration) -> bool, is_writing: impl Fn() -> bool) -> bool {
     ends_within(FAILED_CLOSE_TIMEOUT)
         || !is_writing() && ends_within(CLOSE_TIMEOUT - FAILED_CLOSE_TIMEOUT)
@@ -209,7 +213,7 @@ struct DiskThread {
     looked_at: Instant,
     logged_at: Option<Instant>,
     upkeep: Upkeep,
-    /// The parts of the current batch that must be written before its rest.
+    /// The erasures of the current batch, which must be written before the rest of the batch.
     erasures: VecDeque<Rows>,
     /// When the current batch last found the disk full, and whether rows were erased since then.
     refused_at: Option<Instant>,
@@ -250,7 +254,7 @@ impl DiskThread {
         }
     }
 
-    /// An idle node must notice a removed or overwritten file, too.
+    /// Checks for removed or overwritten files, which even an idle node must notice.
     fn verify(&mut self) {
         if let Err(error) = self.folder.verify() {
             self.note_failure(&error);
@@ -296,7 +300,8 @@ impl DiskThread {
         Written {
             is_full,
             room_bytes: self.room_bytes,
-            // A move can fill a disk between two of the regular looks.
+            // Read the free space again, because a hand-off can fill a disk between two regular
+            // checks.
             free_bytes: self.folder.free_bytes(),
         }
     }
@@ -329,20 +334,21 @@ impl DiskThread {
         }
 
         if std::mem::take(&mut self.has_erased) {
-            // The batch may fit anyway, and reports the error if not.
+            // Ignore errors: the batch may fit anyway, and otherwise its write reports the error.
             let _ = self.folder.reclaim();
         }
         self.try_whole(batch)
     }
 
-    /// Returns whether the batch has fitted.
+    /// Tries to write the whole batch. Returns `false` if the disk is too full for it.
     fn try_whole(&mut self, batch: &Batch) -> Result<bool, FileError> {
         match self.folder.write(batch) {
             Err(error) if error.is_full() => {
                 if batch.needs_room() {
                     self.note_failure(&error);
                 }
-                // Earlier batches have erased rows, too.
+                // The first refusal counts as an erasure, because earlier batches have erased rows,
+                // too.
                 self.has_erased |= self.refused_at.replace(Instant::now()).is_none();
                 self.look();
                 Ok(false)

@@ -1,4 +1,4 @@
-//! Shows the membership protocol this host's routes, and explains why seeds cannot answer.
+//! Tells the membership protocol about this host's routes, and warns if seeds cannot answer.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -7,7 +7,8 @@ use zmesh_gossip::Gossip;
 
 use crate::settings::route;
 
-/// Where this node listens. Its address is only checked if the settings leave it open.
+/// Where this node listens. The advertised address is checked periodically, but only if the node
+/// has chosen it automatically.
 pub(super) struct OwnAddress {
     bind: IpAddr,
     next_check: Duration,
@@ -67,7 +68,8 @@ impl OwnAddress {
     }
 }
 
-/// Warns if the answers of seeds may go to another host. Behind NAT, such an address is correct.
+/// Warns if this host does not have the advertised address, so that the seeds' answers may go to
+/// another host. Behind NAT, such an address is correct.
 pub(super) fn warn_if_foreign(advertised: &str) {
     if advertised
         .parse()

@@ -34,7 +34,7 @@ pub(super) enum Command {
     Abort,
 }
 
-/// Wakes the gossip thread, which sleeps in libzmq, so it takes a libzmq message to wake it.
+/// Wakes the gossip thread. The thread sleeps in libzmq, so only a libzmq message can wake it.
 #[derive(Clone)]
 struct Waker {
     /// Locked for one non-blocking send, and only if the thread is not awake already.
@@ -46,14 +46,15 @@ struct Waker {
 /// this, it hangs, and the silence counts as lag.
 const BEAT_TIMEOUT_MS: u64 = 1000;
 
-/// Values of which only the latest counts, and commands that a full queue must not drop.
+/// State that bypasses the queue: values of which only the latest counts, and commands that must
+/// not be dropped when the queue is full.
 #[derive(Default)]
 struct Marks {
     /// When the data thread last reported its lag, in milliseconds since `born`, and the lag.
     beat_ms: AtomicU64,
     lag_ms: AtomicU64,
-    /// When the links were last examined, and how long before that each peer's link had received
-    /// data.
+    /// When the links were last examined, and how long each peer's link had been silent at that
+    /// time.
     signs: Mutex<Option<(Instant, BTreeMap<u64, Duration>)>>,
     /// The nonces of the peers with broken links, and of those among them that gossip still hears.
     broken: Mutex<BTreeSet<u64>>,
@@ -64,11 +65,11 @@ struct Marks {
     edition: Mutex<Option<u8>>,
     leaving: AtomicBool,
     handed_on: AtomicBool,
-    /// The members that gossip knew when all seeds were first among them.
+    /// The members that gossip knew at the first moment when all seeds were members.
     with_all_seeds: OnceLock<Vec<NodeId>>,
 }
 
-/// Commands since the last call.
+/// The commands that have bypassed the queue since the last call of `asked`.
 pub(super) struct Asked {
     pub(super) role: Option<Role>,
     pub(super) rules: Option<Vec<u8>>,
@@ -130,39 +131,39 @@ impl GossipCommands {
         self.waker.wake();
     }
 
-    /// This node wants to hand its partitions over.
+    /// Announces that this node wants to hand off its partitions.
     pub(crate) fn set_leaving(&self) {
         self.marks.leaving.store(true, Ordering::Release);
         self.waker.wake();
     }
 
-    /// This node has handed all its messages over.
+    /// Announces that this node has handed off all its messages.
     pub(crate) fn set_handed_off(&self) {
         self.marks.handed_on.store(true, Ordering::Release);
         self.waker.wake();
     }
 
-    /// A connection to this `host:port` of a member was refused.
+    /// Reports that a connection to this `host:port` of a member was refused.
     pub(crate) fn refused(&self, address: String) {
         self.send(Command::Refused(address));
     }
 
-    /// An established connection to this `host:port` of a member broke.
+    /// Reports that an established connection to this `host:port` of a member has broken.
     pub(crate) fn reset(&self, address: String) {
         self.send(Command::Reset(address));
     }
 
-    /// A link has delivered a member's record.
+    /// Passes on a member's record that a link has delivered.
     pub(crate) fn record(&self, member: Member) {
         self.send(Command::Record(Box::new(member)));
     }
 
-    /// The mesh lacks no data of the dead process with this nonce.
+    /// Marks the dead process with this nonce as replaced: the mesh lacks none of its data.
     pub(crate) fn mark_replaced(&self, nonce: u64) {
         self.send(Command::Replaced(nonce));
     }
 
-    /// All seeds are among the members of this snapshot, which is about to be published.
+    /// Records that all seeds are members in this snapshot, which is about to be published.
     pub(super) fn note_all_seeds(&self, membership: &Membership) {
         let ids = || membership.members.iter().map(|it| it.member.id).collect();
         self.marks.with_all_seeds.get_or_init(ids);
@@ -175,7 +176,7 @@ impl GossipCommands {
         !members.is_some_and(|it| it.iter().all(is_known))
     }
 
-    /// An operator removes a member that has gone.
+    /// Removes a member that has gone, at an operator's request.
     pub fn forget(&self, name: String) {
         self.send(Command::Forget(name));
     }
@@ -187,8 +188,8 @@ impl GossipCommands {
         self.marks.beat_ms.store(self.age_ms(), Ordering::Relaxed);
     }
 
-    /// Reports how long ago each peer's link last received data, by the nonces of the peers. This
-    /// does not wake the thread, which reads it before any decision that depends on it.
+    /// Reports how long ago each peer's link last received data, keyed by the peer's nonce. This
+    /// does not wake the thread, which reads the report before any decision that depends on it.
     pub(crate) fn link_activity(&self, ago: BTreeMap<u64, Duration>) {
         // The old value is freed after the lock is released.
         let before = lock(&self.marks.signs).replace((Instant::now(), ago));
@@ -201,13 +202,14 @@ impl GossipCommands {
         lock(&self.marks.unlinked).clone()
     }
 
-    /// The same exchange, for the gossip thread.
+    /// The gossip thread's side of [`Self::report_broken`]: reports the peers that gossip still
+    /// hears although their links are broken, and returns all peers with broken links.
     pub(super) fn report_unlinked(&self, unlinked: BTreeSet<u64>) -> BTreeSet<u64> {
         *lock(&self.marks.unlinked) = unlinked;
         lock(&self.marks.broken).clone()
     }
 
-    /// The signs of life since the last call.
+    /// Takes the latest report of link activity, if one has arrived since the last call.
     pub(super) fn latest_signs(&self) -> Option<BTreeMap<u64, Duration>> {
         let (at, mut ago) = lock(&self.marks.signs).take()?;
         let since = at.elapsed();
@@ -226,7 +228,8 @@ impl GossipCommands {
         self.waker.wake();
     }
 
-    /// Waits for room in the queue: the thread drains it whenever it is awake.
+    /// Sends a command, and waits if the queue is full. The thread drains the queue whenever it is
+    /// awake.
     pub(super) fn send_blocking(&self, command: Command) {
         self.waker.wake();
         if self.queue.send(command).is_err() {
@@ -240,9 +243,10 @@ impl GossipCommands {
         self.waker.wake();
     }
 
-    /// The thread is awake and about to read everything. Later commands must wake it again.
+    /// Makes later commands wake the thread again. The thread calls this before it reads its
+    /// commands.
     pub(super) fn rearm_waker(&self) {
-        // This is a swap, not a store, so that the thread's next reads cannot happen before it.
+        // A swap, unlike a store, keeps the thread's next reads from being reordered before it.
         self.waker.awake.swap(false, Ordering::AcqRel);
     }
 

@@ -27,8 +27,9 @@ use crate::metrics::{GOSSIP_LAG, JOINS_REFUSED};
 const PACKETS_A_WAKE: usize = 1000;
 /// Counters are published at least this often.
 const PUBLISH: Duration = Duration::from_secs(1);
-/// Changes of members that nothing waits for are published together after the first time, or after
-/// the second one for each member, if that is longer. The data thread reads all members each time.
+/// Changes of members that nothing waits for are published in batches, because the data thread
+/// reads all members each time. The interval is `PUBLISH_EACH_MEMBER` for each member, but at least
+/// `PUBLISH_SOONEST`.
 const PUBLISH_SOONEST: Duration = Duration::from_millis(20);
 const PUBLISH_EACH_MEMBER: Duration = Duration::from_millis(1);
 /// How long the announcement that this node leaves may take.
@@ -69,14 +70,14 @@ pub(super) struct Driver {
     next_publish: Duration,
     turn: Turn,
     published_at: Duration,
-    /// Set when the node has announced that it leaves.
+    /// When the thread ends at the latest. Set once the node has announced that it leaves.
     stop_at: Option<Duration>,
     departed: bool,
-    /// A seed has refused this node.
+    /// Whether a seed has refused this node.
     refused: bool,
-    /// As given, for the log.
+    /// The seeds as they were configured, for the log.
     seeds: Vec<String>,
-    /// Packets were left for the next turn.
+    /// Whether packets were left for the next turn.
     more: bool,
 }
 
@@ -87,13 +88,14 @@ struct Turn {
 }
 
 impl Turn {
-    /// A deadline in the past means "at once", so it does not count as late yet.
+    /// A deadline in the past means "at once", so lateness is measured from `now`.
     fn planned(deadline: Duration, now: Duration) -> Self {
         let due = deadline.max(now);
         Self { due }
     }
 
-    /// How late a turn that begins now is. Inputs in the meantime may have made it due earlier.
+    /// How late a turn is if it begins now. Inputs in the meantime may have brought the deadline
+    /// forward, and such an early turn is not late.
     fn late(&self, now: Duration) -> Duration {
         now.saturating_sub(self.due)
     }
@@ -138,8 +140,9 @@ impl Driver {
         })
     }
 
-    /// One round handles inputs, then outputs, then sleeps. Packets are handled before lost
-    /// connections and timeouts, so that nobody is suspected who has already answered.
+    /// Runs the loop: each round handles inputs, then outputs, and then sleeps. Packets are handled
+    /// before lost connections and timeouts, so that a member that has already answered is not
+    /// suspected.
     pub(super) fn run(mut self) {
         while !self.is_over() {
             self.take_commands();
@@ -182,7 +185,7 @@ impl Driver {
         let until = self.machine.next_deadline().min(self.next_publish);
         let until = until.min(self.inputs.address.deadline());
         let until = self.stop_at.map_or(until, |at| until.min(at));
-        // Rounded up, or the thread would spin through the last part of a millisecond.
+        // Round up, or the thread would spin through the last fraction of a millisecond.
         let wait = until.saturating_sub(self.now()).as_micros().div_ceil(1000);
         let wait = i64::try_from(wait).unwrap_or(i64::MAX).min(1000);
         let wait = if self.departed || self.more { 0 } else { wait };

@@ -39,26 +39,26 @@ const PACKETS: usize = 128;
 /// reconnects.
 const MAX_CONNECTIONS: usize = 4096;
 
-/// How many of these may be without a readable packet. Anybody can connect. If there are more, the
-/// oldest of them is closed, so that strangers leave room for members.
+/// How many connections may be open without having sent a readable packet. Anybody can connect, so
+/// above this limit the oldest such connection is closed, to leave room for members.
 const MAX_UNPROVEN: usize = 1024;
 
 /// How long a handshake may take: several round trips of 2 s.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a connection may take to send its first readable packet. Members only connect when they
-/// have one to send.
+/// How long a connection may take to send its first readable packet. Members connect only when they
+/// have a packet to send.
 pub(super) const FIRST_PACKET: Duration = Duration::from_secs(60);
 
-/// TCP's own probes find peers whose host has vanished: the first after this time without traffic,
-/// the others at this interval. They do not count as signs of life for membership.
+/// TCP keepalive detects peers whose host has vanished. These are the idle time before the first
+/// probe, and the interval between probes. Membership does not count the probes as signs of life.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
 
 /// How often refused packets are logged.
 const REFUSED_AGAIN: Duration = Duration::from_secs(10);
 
-/// A DEALER sends a packet as one frame. The limit of two allows to distinguish a wrong message
-/// from a flood.
+/// A DEALER sends a packet as one frame. Allowing two frames distinguishes a wrong message from a
+/// flood.
 const LIMITS: FrameLimits = FrameLimits {
     message_bytes: MAX_PACKET_IN + SEALED_BYTES + 64,
     frames: 2,
@@ -67,10 +67,10 @@ const LIMITS: FrameLimits = FrameLimits {
 /// How many reads one connection may do before others get their turn.
 const READS_PER_TURN: usize = 4;
 
-/// The running thread. Dropping it closes the port and all connections.
+/// The running inbox thread. Dropping this handle closes the port and all connections.
 pub(super) struct Inbox {
     packets: mpsc::Receiver<Packet>,
-    /// Ends the thread when it is dropped.
+    /// Dropping this sender ends the thread.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -206,7 +206,7 @@ async fn accept(shared: Rc<Shared>, listener: TcpListener) {
     let open = Rc::new(());
     loop {
         let (stream, peer) = listen::accept(&listener, "gossip", &shared.metrics).await;
-        // This function itself has one reference.
+        // One of the references is this function's own, and stands for the new connection.
         if Rc::strong_count(&open) > MAX_CONNECTIONS {
             shared.closed(peer, CloseReason::TooManyConnections);
             continue;
@@ -239,7 +239,8 @@ async fn shake_hands(mut stream: TcpStream) -> Result<TcpStream, CloseReason> {
     let (first, then) = KEEPALIVE;
     let keepalive = TcpKeepalive::new().with_time(first).with_interval(then);
     SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-    // Packets are encrypted one by one: the sending side is a socket of libzmq without CURVE.
+    // The connection is plain, because the sender is a libzmq socket without CURVE. Each packet is
+    // encrypted by itself instead.
     let answer = |socket_type: &str, _: Option<&[u8]>| match socket_type {
         "DEALER" => Ok("ROUTER"),
         _ => Err("this is the port for gossip between zmesh nodes".into()),
@@ -258,7 +259,7 @@ struct Connection<'a> {
     peer: SocketAddr,
     pipe: Pipe,
     scanned: Scanned,
-    /// It has sent a readable packet, so it may be silent from now on.
+    /// Whether the peer has sent a readable packet. After that, it may stay silent.
     proven: bool,
 }
 
@@ -309,7 +310,7 @@ impl<'a> Connection<'a> {
     async fn read(&mut self) -> Result<(), CloseReason> {
         for _ in 0..READS_PER_TURN {
             let read = self.pipe.read(&mut self.shared.arena.borrow_mut())?;
-            // This must be read before the next `await`, or newly arrived data could be missed.
+            // Check this before the next `await`, or newly arrived data could be missed.
             let drained = self.pipe.is_drained();
             match read {
                 Read::Blocked => return Ok(()),
@@ -348,12 +349,13 @@ impl<'a> Connection<'a> {
     async fn hand_on(&mut self) -> Result<(), CloseReason> {
         let Scanned { spans, chunk, .. } = std::mem::take(&mut self.scanned);
         for span in &spans {
-            // A packet has one frame. An empty one is counted as malformed.
+            // A packet has one frame. Any other message becomes an empty packet, which is counted
+            // as malformed.
             let bytes = match span.frames {
                 1 => span.topic(&chunk),
                 _ => &[],
             };
-            // This is a copy, because a slice would keep the whole buffer in memory.
+            // `open` copies the packet, because a slice would keep the whole buffer in memory.
             let opened = self.shared.guards.borrow().open(bytes);
             let packet = match opened {
                 Ok((bytes, encrypted)) => Packet { bytes, encrypted },

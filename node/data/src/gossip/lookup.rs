@@ -11,16 +11,17 @@ use super::commands::{Command, GossipCommands};
 
 /// How many lookups may wait. Further ones are dropped and requested again later.
 const QUESTIONS: usize = 64;
-/// A refusal comes within a round trip. Windows tries again for two seconds before it reports one.
+/// How long a check waits for a refusal. A refusal arrives within a round trip, but Windows retries
+/// for two seconds before it reports one.
 pub(super) const REFUSAL: Duration = Duration::from_millis(if cfg!(windows) { 2500 } else { 200 });
 /// How many addresses of one name are used.
 const MAX_ADDRESSES: usize = 16;
 
-/// Two threads that answer with commands to the gossip thread. They end when this is dropped. A
-/// running lookup ends when the resolver gives up.
+/// Two threads that send their answers to the gossip thread as commands. Dropping this handle ends
+/// them, although a running lookup continues until the resolver gives up.
 pub(super) struct Lookup {
     names: SyncSender<String>,
-    /// Names that are being looked up, or wait for it. They are not queued again, because a lookup
+    /// The names whose lookups are running or queued. They are not queued again, because a lookup
     /// can take longer than the pause between two requests.
     pending: BTreeSet<String>,
     checks: SyncSender<(String, SocketAddr)>,
@@ -55,7 +56,7 @@ impl Lookup {
         is_pending
     }
 
-    /// The answer for a name has arrived.
+    /// Records that the answer for a name has arrived.
     pub(super) fn resolved(&mut self, name: &str) {
         self.pending.remove(name);
     }

@@ -13,32 +13,32 @@ use super::socket::{Dealer, Noticed};
 use crate::metrics::{Metrics, shortage};
 
 /// The maximum number of connections. Each one uses three of the 1023 sockets of a libzmq context,
-/// and four file descriptors. If there are more, the one that was used longest ago is closed. A
-/// member has eight steady watchers at most, whatever the size of the mesh.
+/// and four file descriptors. Above the limit, the least recently used connection is closed. A
+/// member has at most eight steady watchers, whatever the size of the mesh.
 const MAX_PEERS: usize = 128;
 /// How many packets may wait until a connection is open, and for how long they are useful.
 const MAX_WAITING: usize = 64;
 const WORTH_SENDING: Duration = Duration::from_secs(1);
-/// When an idle connection is closed, and when one without a live member is. That must outlast the
-/// pause between two requests of a joining node.
+/// How long a connection may be idle: `IDLE` if it leads to a live member, and `IDLE_GONE`
+/// otherwise. `IDLE_GONE` must outlast the pause between two requests of a joining node.
 const IDLE: Duration = Duration::from_secs(120);
 const IDLE_GONE: Duration = Duration::from_secs(12);
 /// How often idle connections are closed.
 const SWEEP: Duration = Duration::from_secs(5);
-/// The pause before a name is looked up again grows by the first time with each failed attempt, up
-/// to the second.
+/// The pause before a name is looked up again: how much it grows with each failed attempt, and its
+/// maximum.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
-/// An attempt that fails sooner was refused rather than unanswered.
+/// An attempt that fails within this time was refused rather than unanswered.
 const QUICK_FAILURE: Duration = REFUSAL.saturating_add(Duration::from_millis(300));
 
 /// One destination.
 struct Peer {
-    /// `None` while its name is looked up, or until there is a packet to send.
+    /// `None` while the peer's name is being looked up, or until there is a packet to send.
     dealer: Option<Dealer>,
     /// The address that the socket is connected to.
     to: Option<SocketAddr>,
-    /// Whether its address is a name. It is looked up again after each failed attempt, because its
-    /// addresses may change, and some of them may not work.
+    /// Whether the peer's address is a host name. The name is looked up again after each failed
+    /// attempt, because its addresses may change, and some of them may not work.
     named: bool,
     looked_up: bool,
     /// Failed attempts since the last packet was sent.
@@ -49,7 +49,7 @@ struct Peer {
     being_checked: bool,
 }
 
-/// Destinations by the address that members are known by.
+/// The destinations, keyed by the members' gossip addresses.
 pub(super) struct Peers {
     context: Context,
     lookup: Lookup,
@@ -92,7 +92,7 @@ impl Peers {
         peer.flush(to, now);
     }
 
-    /// The name of a destination has been looked up.
+    /// Handles the answer to the lookup of a destination's name.
     pub(super) fn resolved(&mut self, name: &str, addresses: &[SocketAddr], now: Duration) {
         self.lookup.resolved(name);
         let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.looked_up) else {
@@ -115,7 +115,7 @@ impl Peers {
         peer.flush(name, now);
     }
 
-    /// The check of an address has ended.
+    /// Records that the check of an address has ended.
     pub(super) fn checked(&mut self, address: &str) {
         if let Some(peer) = self.peers.get_mut(address) {
             peer.being_checked = false;
@@ -145,7 +145,8 @@ impl Peers {
         lost
     }
 
-    /// Closes idle connections, and earlier if the member is not among the `living`.
+    /// Closes idle connections. The timeout is shorter for addresses that are not among the
+    /// `living`.
     pub(super) fn sweep(&mut self, now: Duration, living: impl FnOnce() -> BTreeSet<String>) {
         if now < self.next_sweep {
             return;

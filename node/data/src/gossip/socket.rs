@@ -1,5 +1,5 @@
-//! The libzmq sockets that send gossip, and their options. The defaults of all these options are
-//! wrong here.
+//! The libzmq sockets that send gossip, and their options. Each option is set because its default
+//! does not suit gossip.
 
 use std::net::SocketAddr;
 
@@ -20,8 +20,9 @@ const MAX_MESSAGE_IN: i64 = 1 << 10;
 /// life, because libzmq answers them even if the program hangs.
 const HEARTBEAT_MS: i32 = 2000;
 const HEARTBEAT_TIMEOUT_MS: i32 = 6000;
-/// A connection that is opened beside so many others gets a heartbeat only at this interval. Such a
-/// connection carries a few packets a minute, so heartbeats would be most of its traffic.
+/// If a node already has this many connections, a new one sends heartbeats only at the longer
+/// interval. Such a connection carries a few packets a minute, so heartbeats would be most of its
+/// traffic.
 const MANY_CONNECTIONS: usize = 24;
 const RARE_HEARTBEAT_MS: i32 = 20_000;
 
@@ -43,8 +44,8 @@ pub(super) struct Dealer {
     socket: Socket,
     monitor: Socket,
     number: u64,
-    /// Whether the monitor may have events. If not, its descriptor announces the next one. Asking
-    /// libzmq instead would take a system call for each connection, after each packet.
+    /// Whether the monitor may have events. If not, its file descriptor signals the next event.
+    /// Asking libzmq instead would take a system call for each connection, after each packet.
     may_have_events: bool,
 }
 
@@ -62,7 +63,8 @@ impl Dealer {
         socket.set_linger(0)?;
         socket.set_sndhwm(QUEUE)?;
 
-        // Only for IPv6 addresses: with it, libzmq reports IPv4 ones as mapped.
+        // Enable IPv6 only for IPv6 addresses, or libzmq would report IPv4 addresses as
+        // IPv6-mapped.
         socket.set_ipv6(to.is_ipv6())?;
         socket.set_handshake_ivl(HANDSHAKE_MS)?;
         // Peers only send commands back.
@@ -102,7 +104,7 @@ impl Dealer {
         &self.socket
     }
 
-    /// What to poll for the next event. Call [`Dealer::note_signal`] if it is readable.
+    /// The item to poll for the next event. Call [`Dealer::note_signal`] if it becomes readable.
     pub(super) fn events(&self) -> PollItem<'_> {
         match self.monitor.get_fd() {
             Ok(descriptor) if !self.may_have_events => PollItem::from_fd(descriptor, zmq::POLLIN),
@@ -183,8 +185,8 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// A port where connections are neither taken nor refused, as at a host that is cut off, and
-    /// what keeps it so.
+    /// A port that neither accepts nor refuses connections, like a host that is cut off. Also
+    /// returns the sockets that keep the port in this state.
     fn silent() -> (SocketAddr, Tcp, Vec<TcpStream>) {
         let listener = Tcp::new(Domain::IPV4, Type::STREAM, None).unwrap();
         let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
@@ -198,7 +200,8 @@ mod tests {
         (address, listener, waiting)
     }
 
-    /// Many at once, so that libzmq is not through with one when the next is closed.
+    /// Closes many sockets during their connection attempts, so that libzmq is still busy with one
+    /// when the next is closed.
     fn close_while_trying(context: &Context, to: SocketAddr, numbers: std::ops::Range<u64>) {
         let mut tried: Vec<_> = numbers
             .map(|number| Dealer::open(context, to, number, 0).unwrap())
@@ -212,7 +215,7 @@ mod tests {
                 }
             }
         }
-        // Until they have been quiet for longer than libzmq goes without looking.
+        // Leave the sockets quiet for longer than the interval at which libzmq checks for commands.
         let mut items: Vec<_> = tried
             .iter()
             .map(|dealer| dealer.monitor.as_poll_item(zmq::POLLIN))

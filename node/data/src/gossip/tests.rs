@@ -1,4 +1,4 @@
-//! Real drivers on loopback.
+//! Tests real gossip drivers on loopback.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream};
@@ -10,7 +10,7 @@ use super::*;
 use crate::events::Events;
 use crate::metrics::Metrics;
 
-/// Longer than any of this takes; only a failure waits so long.
+/// Longer than any step of these tests takes. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn settings(name: &str, seeds: &[&str]) -> Settings {
@@ -112,7 +112,7 @@ fn ipv6_and_names_work_as_seeds() {
         ..settings("a", &[])
     });
     assert!(a.address().starts_with("localhost:"));
-    // Numeric, so that only the seed's name decides which family is tried.
+    // This node's address is numeric, so only the seed's name decides which IP family is tried.
     let b = start_ready(settings("b", &[a.address()]));
     wait(&b, "a view of two", |m| m.view.len() == 2);
     wait(&a, "a view of two", |m| m.view.len() == 2);
@@ -180,7 +180,7 @@ fn closed(metrics: &Metrics, reason: &str) -> u64 {
     line.rsplit(' ').next().unwrap().parse().unwrap()
 }
 
-/// Waits until so many are counted: the peer sees the end a moment before.
+/// Waits until `count` closed connections are counted. The peer sees the end a moment earlier.
 fn until_closed(metrics: &Metrics, reason: &str, count: u64) {
     let patience = Instant::now() + TIMEOUT;
     while closed(metrics, reason) < count {
@@ -190,7 +190,7 @@ fn until_closed(metrics: &Metrics, reason: &str, count: u64) {
     assert_eq!(closed(metrics, reason), count, "{reason}");
 }
 
-/// The opening of a ZMTP peer of this socket type, and what it sends next.
+/// The handshake of a ZMTP peer of this socket type, followed by the bytes in `then`.
 fn opened(socket_type: &str, then: &[u8]) -> Vec<u8> {
     use crate::zmtp::greeting::{Mechanism, greeting, ready};
     [
@@ -201,7 +201,7 @@ fn opened(socket_type: &str, then: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-/// Sends these bytes and waits until the other side closes. Returns the bytes that it sent.
+/// Sends these bytes and waits until the other side closes. Returns the other side's answer.
 fn exchange(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut raw = TcpStream::connect(address).unwrap();
     raw.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -275,7 +275,7 @@ fn packets_that_cannot_be_read_are_counted_and_their_connection_stays() {
     let dealer = context.socket(zmq::DEALER).unwrap();
     dealer.set_linger(0).unwrap();
     dealer.connect(&format!("tcp://{}", a.address())).unwrap();
-    // One begins as an encrypted packet does, and is counted as such.
+    // One of these begins like an encrypted packet, and is counted as a refused encrypted packet.
     for length in 0..300 {
         dealer.send(vec![length as u8; length], 0).unwrap();
     }
@@ -384,7 +384,8 @@ fn a_silent_connection_is_closed_only_if_it_never_sent_a_packet() {
     woken.recv_msg(0).unwrap();
     assert_eq!(inbox.receive().unwrap().bytes, sent);
 
-    // These were later, so the member's time is over too when they are closed.
+    // These connections are younger than the member's, so when they are closed, the member's
+    // timeout has also passed.
     exchange(&address, &opened("DEALER", &[]));
     exchange(&address, &opened("DEALER", &[0, 3, 1, 2, 3]));
     until_closed(&metrics, "no_packet", 2);

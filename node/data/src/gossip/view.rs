@@ -17,7 +17,7 @@ pub struct Known {
     pub member: Member,
     /// Smoothed round-trip time of probes, once one was answered.
     pub rtt: Option<Duration>,
-    /// How far its data thread was behind when it last answered.
+    /// How far the member's data thread was behind when the member last answered.
     pub lag: Duration,
 }
 
@@ -28,7 +28,7 @@ pub struct Membership {
     pub members: Vec<Known>,
     /// Ids of the members that share the partitions, sorted.
     pub view: Vec<NodeId>,
-    /// Equal sets of instances have equal hashes; 0 before the first view.
+    /// The hash of the view, which is equal for equal sets of instances. 0 before the first view.
     pub view_hash: u64,
     /// Whether this node has received a seed's members, or has found that it is alone.
     pub joined: bool,
@@ -40,12 +40,12 @@ pub struct Membership {
     pub gone_seeds: Vec<String>,
     /// The names that an operator has removed from `members`.
     pub forgotten: Vec<String>,
-    /// What the data folder must have to find the members after a restart.
+    /// The bytes to store in the data folder, so that the node finds the members after a restart.
     pub stored: Option<Vec<u8>>,
 }
 
 impl Membership {
-    /// The state of a machine, with the view that it has last put out.
+    /// Takes a snapshot of the state machine. `view` is the last view that the machine has output.
     pub fn of(machine: &Gossip, view: Vec<NodeId>, joined: bool) -> Self {
         let members = machine.members().map(|known| Known {
             member: known.member.clone(),
@@ -136,7 +136,7 @@ impl View {
             instance: Instance(member.nonce),
             record: Bytes::from(member.encode()),
         };
-        // A process of a refused release cannot return, so nothing may wait for it.
+        // A process whose release this node refuses cannot return, so nothing must wait for it.
         let may_return =
             |it: &&Member| it.state == State::Dead && it.supports_any((OLDEST, PROTOCOL));
         let (dead, left): (Vec<&Member>, Vec<&Member>) = gone.into_iter().partition(may_return);

@@ -28,8 +28,8 @@ use crate::zmtp::{CloseReason, tunnel};
 /// The maximum number of connections to the link port: links, HTTP and relayed ones.
 const MAX_CONNECTIONS: usize = 4096;
 
-/// How many of these may be without a hello. If more connect, the oldest of them is closed, so that
-/// strangers leave room for nodes.
+/// How many connections may be open without having sent a hello. Above this limit, the oldest such
+/// connection is closed, so that strangers leave room for nodes.
 const MAX_UNKNOWN: usize = 1024;
 
 /// The first byte of a TLS handshake. ZMTP begins with 0xFF.
@@ -96,7 +96,7 @@ async fn serve(driver: &Driver, unknown: &Pending, stream: TcpStream, peer: Sock
     let instance = Instance(hello.instance);
     let name = &hello.name;
     if instance == driver.me.instance {
-        // The self-test ends with the hellos.
+        // This node has dialed itself as a self-test, which is complete after the hellos.
         return;
     }
 
@@ -133,8 +133,8 @@ fn refuse_excess(driver: &Driver, peer: SocketAddr) {
 fn refuse(driver: &Driver, peer: SocketAddr, error: &LinkError, reason: Option<CloseReason>) {
     let Some(reason) = reason else { return };
     let name = reason.name();
-    // A peer that disconnects by itself was not refused: `zmesh doctor` only checks whether a node
-    // is here.
+    // A peer that disconnects by itself was not refused. For example, `zmesh doctor` only checks
+    // whether a node is listening.
     if !reason.is_ordinary() {
         driver.metrics.link_refused(reason);
     }
@@ -154,7 +154,7 @@ fn refuse(driver: &Driver, peer: SocketAddr, error: &LinkError, reason: Option<C
     }
 }
 
-/// Passes the connection to the HTTP server, like one on the client address.
+/// Passes the connection to the HTTP server, as if it had arrived on the client port.
 async fn serve_http(driver: &Driver, stream: TcpStream, cipher: Cipher) -> io::Result<()> {
     let permit = HttpPermit::new(driver, Arc::clone(&driver.permits).try_acquire_owned().ok());
     let permit = permit.ok_or_else(|| io::Error::other("too many connections"))?;

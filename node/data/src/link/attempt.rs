@@ -36,9 +36,9 @@ pub(super) struct Signal {
 /// What the attempts for one peer share.
 pub(super) struct Peer {
     target: Target,
-    /// The last address at which it has answered, so that a new link needs no DNS.
+    /// The last address at which the peer has answered, so that a new link needs no DNS.
     last: Cell<Option<SocketAddr>>,
-    /// The last attempt has failed, so the name is looked up again.
+    /// Whether the last direct attempt has failed. If so, the name is looked up again.
     is_doubted: Cell<bool>,
     /// Whether a failure was logged since the last link came up.
     is_logged: Cell<bool>,
@@ -135,7 +135,8 @@ async fn open<'a>(
     Ok((link, handle))
 }
 
-/// A slow line must not fail the self-test, which crosses it in both legs.
+/// How long an attempt may take to reach its peer. A self-test crosses the line to its relay in
+/// both legs, so it gets extra round trips, and does not fail on a slow line.
 fn reach_timeout(driver: &Driver, attempt: Attempt) -> Duration {
     let relay = attempt.route().relay();
     let relay = relay.filter(|_| attempt.peer() == driver.me.instance);
@@ -143,7 +144,8 @@ fn reach_timeout(driver: &Driver, attempt: Attempt) -> Duration {
     CONNECT_TIMEOUT + rtt.unwrap_or_default() * SELF_TEST_ROUND_TRIPS
 }
 
-/// A node speaks first, so this tests the whole way to it, also through a proxy or a relay.
+/// Connects, and waits for the peer's first byte. An accepting node speaks first, so this tests the
+/// whole path, even through a proxy or a relay.
 async fn reach(
     driver: &Driver,
     attempt: Attempt,
@@ -191,7 +193,7 @@ async fn shake_hands<'a>(
         }
     };
 
-    // The peer's hello may arrive together with further messages.
+    // Raise the limits now, because the peer's hello may arrive together with further messages.
     link.trust();
     link.pad_hello(packet_bytes);
     let own = Head::Hello(attempt.route().announce(pad(link.hello())));
@@ -212,7 +214,8 @@ async fn shake_hands<'a>(
     Ok((link, key))
 }
 
-/// A node without a key closes the connection. That is no sign of its death.
+/// Explains a failed TLS handshake. A node without a key closes the connection, which must not
+/// count as a sign that the node is dead.
 fn explain_tls(error: io::Error) -> LinkError {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     match error.kind() {
@@ -235,7 +238,6 @@ async fn carry(
     let mut text = format!("link to {} at {} is up", target.name, target.address);
     let relay = driver.read_dialing(|it| Some(it.target(attempt.route().relay()?)?.name.clone()));
     text.extend(relay.iter().map(|it| format!(", relayed by {it}")));
-
     let field = relay.map(|it| ("relay", it));
     driver
         .events
@@ -253,7 +255,8 @@ async fn carry(
     ended
 }
 
-/// Reports the end of a link when it is dropped, so that this also happens if its task is aborted.
+/// Reports the end of a link when dropped, so that the report is also made if the link's task is
+/// aborted.
 struct Down<'a> {
     driver: &'a Driver,
     peer: Instance,

@@ -8,28 +8,29 @@ use zmesh_core::mesh::Time;
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 const PROBE_BYTES: u64 = 4 << 10;
 
-/// A peer sends no PONG while its own queue is full.
+/// An unanswered probe counts as lost after this time. A peer sends no PONG while its own queue is
+/// full.
 const LOST_AFTER: Duration = Duration::from_secs(60);
 
 /// A probe is late if it takes this much longer than the fastest one.
 const LATE: Duration = Duration::from_millis(20);
 
-/// How long probes must be late without a break. Bursts are shorter.
+/// How long probes must be late without a break to show a limit. Bursts are shorter than this.
 const LASTING: Duration = Duration::from_millis(500);
 
-/// A busy node also makes probes late. But below so many bytes a second, compression takes only
-/// about one percent of a processor, so it does no harm.
+/// A busy node also makes probes late, even if the network is fast. Below this many bytes a second,
+/// that does not matter, because compression takes only about one percent of a processor.
 const CHEAP_RATE: f64 = 4e6;
 
-/// How long a link counts as limited after its probes were late. Compression can hide the limit,
-/// so this time doubles whenever the limit shows again at once.
+/// How long a link counts as limited after its probes were late. Compression can hide the limit, so
+/// this time doubles, up to `LAST_HOLD`, whenever the limit reappears soon afterwards.
 const FIRST_HOLD: Duration = Duration::from_secs(5);
 const LAST_HOLD: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug)]
 struct Probe {
     at: Time,
-    /// The bytes that the link had written before. This is also its number.
+    /// The bytes that the link had written before the probe. This is also the probe's number.
     written: u64,
 }
 
@@ -39,7 +40,7 @@ pub(super) struct Bottleneck {
     /// When the last probe was answered.
     answered_at: Option<Time>,
     fastest: Option<Duration>,
-    /// The first probe of those that were late in a row.
+    /// The first probe of the current run of late probes.
     first_late: Option<Probe>,
     limited_until: Time,
     hold: Duration,
@@ -76,7 +77,8 @@ impl Bottleneck {
         self.first_late = (took > fastest + LATE).then(|| self.first_late.unwrap_or(probe));
     }
 
-    /// Whether the network limits the link. `is_busy` tells if one of its nodes is.
+    /// Whether the network limits the link. `is_busy` tells whether either of the link's nodes is
+    /// busy.
     pub(super) fn is_network(
         &mut self,
         written: u64,
@@ -98,7 +100,8 @@ impl Bottleneck {
         self.last.filter(|_| self.answered_at.is_none())
     }
 
-    /// The bytes a second since probes are late, if they have been for long.
+    /// The link's bytes per second since its probes became late, if they have been late for
+    /// [`LASTING`].
     fn rate_while_late(&self, written: u64, now: Time) -> Option<f64> {
         let probe = self.waiting()?;
         let fastest = self.fastest?;

@@ -14,12 +14,12 @@ use crate::settings::LinkCompression;
 use crate::zmtp::heartbeat;
 use crate::zmtp::pipe::Pipe;
 
-/// A single message hardly shrinks. So on a limited link, messages gather for this time after a
-/// piece with fewer bytes than these.
+/// A single message hardly shrinks. So after a piece smaller than `SMALL_BYTES`, a limited link
+/// lets messages accumulate for `GATHER`.
 const GATHER: Duration = Duration::from_millis(5);
 const SMALL_BYTES: usize = 32 << 10;
 
-/// If so many bytes have shrunk by less than a tenth, compression pauses for this time.
+/// If a sample of `SAMPLE_BYTES` shrinks by less than a tenth, compression pauses for `PAUSE`.
 const SAMPLE_BYTES: usize = 64 << 10;
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -32,18 +32,18 @@ pub(super) struct Compressor {
     /// The bytes of the last pieces before and after compression.
     sample: (usize, usize),
     paused_until: Time,
-    /// Until when messages gather in the core.
+    /// Until when messages accumulate in the core.
     gathers_until: Option<Time>,
 }
 
 /// What [`Compressor::fill`] has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Filled {
-    /// It has queued a piece.
+    /// A piece was queued.
     Piece,
     /// Nothing can be queued now.
     Nothing,
-    /// The next messages are to be sent as they are.
+    /// The caller must send the next messages uncompressed.
     Uncompressed,
 }
 
@@ -59,7 +59,8 @@ impl Compressor {
         }
     }
 
-    /// Queues the next piece. `take` adds messages to the packer, until it has enough for one.
+    /// Queues the next piece. `take` adds messages to the packer until there are enough for a
+    /// piece.
     pub(super) fn fill(
         &mut self,
         driver: &Driver,
@@ -71,6 +72,7 @@ impl Compressor {
         let is_limited = setting != LinkCompression::Off && self.is_limited(driver, pipe, now);
         let is_wanted = is_limited || setting == LinkCompression::On;
         self.gathers_until.take_if(|until| *until <= now);
+
         if self.queue_packed(driver, pipe, now) {
             return Filled::Piece;
         }
@@ -100,7 +102,8 @@ impl Compressor {
         }
     }
 
-    /// Waits until [`Compressor::fill`] can do more, apart from new messages and room in the pipe.
+    /// Waits until [`Compressor::fill`] can do more. The caller waits separately for new messages,
+    /// and for room in the pipe.
     pub(super) async fn ready(&mut self, driver: &Driver) {
         match (self.packer.peek(), self.gathers_until) {
             (None, _) => poll_fn(|context| self.packer.poll_return(context)).await,
@@ -118,7 +121,7 @@ impl Compressor {
         self.bottleneck.is_network(pipe.written(), now, is_busy)
     }
 
-    /// Returns whether a piece was ready.
+    /// Queues the packed piece, if one is ready. Returns whether there was one.
     fn queue_packed(&mut self, driver: &Driver, pipe: &mut Pipe, now: Time) -> bool {
         let Some((message, length)) = self.packer.get().and_then(|it| it.packed.take()) else {
             return false;
@@ -128,8 +131,8 @@ impl Compressor {
         driver
             .metrics
             .add(&COMPRESSION_OUTPUT, &[], message.len() as u64);
-        self.sample = (self.sample.0 + length, self.sample.1 + message.len());
 
+        self.sample = (self.sample.0 + length, self.sample.1 + message.len());
         if self.sample.0 >= SAMPLE_BYTES {
             let (before, after) = std::mem::take(&mut self.sample);
             if after > before - before / 10 {

@@ -12,10 +12,10 @@ use zmesh_core::mesh::Instance;
 use super::attempt::{self, Peer, Signal};
 use crate::driver::Driver;
 
-/// Timers cannot wait for ever.
+/// The longest sleep. A timer cannot take the infinite deadline of an idle state machine.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
-/// Keeps the links that this node dials, until it stops.
+/// Maintains the links that this node dials, until the node stops.
 pub(crate) async fn dial(driver: Rc<Driver>) {
     let mut tasks = Tasks::default();
     loop {

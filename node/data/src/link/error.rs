@@ -42,7 +42,7 @@ pub(super) enum LinkError {
 }
 
 impl LinkError {
-    /// The error of a TLS handshake.
+    /// Converts the error of a TLS handshake.
     pub(super) fn of_tls(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::InvalidData => Self::Tls(error),
@@ -50,7 +50,7 @@ impl LinkError {
         }
     }
 
-    /// What it means for dialing.
+    /// What this error means for the dialing state machine.
     pub(super) fn failure(&self) -> Failure {
         use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset};
         match self {
@@ -63,8 +63,8 @@ impl LinkError {
         }
     }
 
-    /// The reason in metrics and logs, which all ports share; `None` for a link that a newer one
-    /// has replaced, and for a request that a relay has declined.
+    /// The reason for metrics and logs, from the set that all ports share. `None` if a newer link
+    /// has replaced this one, or if a relay has declined the request.
     pub(super) fn reason(&self) -> Option<CloseReason> {
         Some(match self {
             Self::Closed => CloseReason::PeerClosed,

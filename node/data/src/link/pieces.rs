@@ -1,5 +1,6 @@
-//! The compressed form of a link's messages: their bytes in pieces, each an LZ4 block in a message
-//! of its own. A message of any size so needs little memory and time at once.
+//! The compressed form of a link's messages. Their bytes are cut into pieces, and each piece is
+//! sent as an LZ4 block in a message of its own. So even a large message needs little memory and
+//! time per step.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,7 +25,7 @@ pub(super) struct Packer {
     waiting_bytes: usize,
     /// Whether the last piece may have ended within a message.
     is_within: bool,
-    /// The message for the last piece, and the piece's length before compression.
+    /// The last packed piece as a message, and the piece's length before compression.
     pub(super) packed: Option<(Bytes, usize)>,
 }
 
@@ -59,7 +60,7 @@ impl Packer {
 #[derive(Debug, Default)]
 pub(super) struct Unpacker(Intake);
 
-/// The block of a message, if it is a piece.
+/// The LZ4 block in a message, if the message is a piece.
 pub(super) fn block_of<'a>(chunk: &'a [u8], span: &Span) -> Option<&'a [u8]> {
     span.topic(chunk).strip_prefix(&COMPRESSED)
 }

@@ -8,11 +8,12 @@ use tokio::time::Instant;
 use crate::driver::Losses;
 use crate::zmtp::host::Packets;
 
-/// A link may lose one in so many packets. TCP causes some losses itself, to find the bandwidth.
+/// A link may lose one in this many packets. TCP causes some losses itself, to find the bandwidth.
 const TOLERATED: u64 = 100;
 
-/// A link that has a backlog, and still sends so many packets between two PINGs, fills its line.
-/// With BBR, it then causes far more losses. A broken line lets fewer packets through.
+/// A link saturates its line if it has a backlog and still sends this many packets between two
+/// PINGs. With BBR, the link itself then causes far more losses. A broken line lets fewer packets
+/// through.
 const BULK_PACKETS: u32 = 50;
 
 /// How many PINGs are remembered.
@@ -21,12 +22,13 @@ const REMEMBERED: usize = 30;
 /// The PINGs of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Pings {
-    /// When the unanswered one was sent.
+    /// When the unanswered PING was sent.
     waiting: Option<Instant>,
-    /// The counts of that time.
+    /// The connection's packet counts at the last PING.
     packets: Packets,
     last: Option<Duration>,
-    /// The packets between each of the last ones and the next. So a short break is one entry.
+    /// The packets in each recent interval between PINGs. No further PING counts while one is
+    /// unanswered, so a short outage is a single entry.
     recent: VecDeque<Packets>,
     losses: Losses,
 }
@@ -39,7 +41,8 @@ impl Pings {
 
         self.waiting = Some(now);
         let before = std::mem::replace(&mut self.packets, packets);
-        // It falls when a packet of an earlier second turns out to have been needless.
+        // The count of resent packets can fall, if an earlier retransmission turns out to be
+        // needless.
         let resent = packets.resent.wrapping_sub(before.resent).cast_signed();
         self.recent.truncate(REMEMBERED - 1);
         self.recent.push_front(Packets {
@@ -79,7 +82,7 @@ impl Pings {
         self.last
     }
 
-    /// The recent losses; none if the link has lost few packets in all.
+    /// The recent losses, or none if the link's overall loss rate is tolerable.
     pub(super) fn losses(&self) -> Losses {
         self.losses
     }

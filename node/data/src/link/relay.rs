@@ -1,7 +1,7 @@
 //! Relays: a member copies the bytes of a connection between two others.
 //!
-//! The request is a ZMTP handshake on the relay's link port. After it, the connection is like one
-//! to the target. So encryption, numbering and resending stay end to end.
+//! The request is a ZMTP handshake on the relay's link port. After that, the connection behaves
+//! like a direct connection to the target, so encryption, numbering and resending stay end to end.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,14 +23,16 @@ pub(super) const RELAY: &str = "RELAY";
 const TARGET: &str = "X-Target";
 const PORT: &str = "X-Port";
 
-/// Enough for the only member that reaches 50 others, and leaves room for its own links. A larger
-/// mesh needs several relays for such a cut.
+/// The most connections that a node relays. This is enough if the node is the only one that reaches
+/// 50 other members, and leaves room for its own links. A larger mesh needs several relays for such
+/// a network partition.
 const MAX_RELAYED: usize = 3072;
 
-/// The most that a relay holds of one direction. An idle connection holds nothing.
+/// The most bytes that a relay buffers in each direction. An idle connection has no buffer.
 const BUFFER_BYTES: usize = 32 << 10;
 
-/// Ends a connection whose two hosts are gone. No HTTP request between nodes takes this long.
+/// Ends an idle connection, in case both of its hosts are gone. No HTTP request between nodes takes
+/// this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// A port of the target.
@@ -64,8 +66,8 @@ pub async fn connect(
     Ok(stream)
 }
 
-/// The address for a request, or why it is declined. It is always on a host at which a member has
-/// answered this node's hello.
+/// The address to relay a request to, or why the request is declined. The address is always on a
+/// host where a member has answered this node's hello.
 pub(super) fn destination(driver: &Driver, request: &Pending) -> Result<SocketAddr, &'static str> {
     const NO_LINK: &str = "the relay has no direct link to this member";
     if driver.relaying.get() >= MAX_RELAYED {
@@ -76,6 +78,7 @@ pub(super) fn destination(driver: &Driver, request: &Pending) -> Result<SocketAd
     let target = target.map(|it| Instance(u64::from_le_bytes(it)));
     let target = target.filter(|it| driver.read_dialing(|all| all.relays_to(*it, driver.now())));
     let target = target.ok_or(NO_LINK)?;
+
     let mut address = driver.access(target).ok_or(NO_LINK)?.address;
     let port = request.property(PORT).unwrap_or_default();
     if port == Port::Client.name() && !driver.guards.borrow().is_closed() {
@@ -119,7 +122,7 @@ async fn copy(driver: &Driver, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) ->
             .relayed_bytes
             .set(driver.relayed_bytes.get() + count as u64);
         if count == BUFFER_BYTES {
-            // The relay's own clients get their turn.
+            // Let the relay's own clients have their turn.
             tokio::task::yield_now().await;
         }
     }

@@ -58,7 +58,7 @@ pub(super) struct Link<'a> {
     /// Set if this node has dialed.
     compressor: Option<Compressor>,
     unpacker: Unpacker,
-    /// Its largest packet, or 0 if the peer has dialed.
+    /// The size of the connection's largest packet, or 0 if the peer has dialed.
     packet_bytes: usize,
 }
 
@@ -93,13 +93,14 @@ impl<'a> Link<'a> {
         self.compressor = Some(Compressor::new(peer));
     }
 
-    /// Adds what a padded hello lacks to fill a packet of this size.
+    /// Queues enough padding that the already padded hello fills a packet of this size.
     pub(super) fn pad_hello(&mut self, packet_bytes: usize) {
         self.packet_bytes = packet_bytes;
         self.pad(packet_bytes.saturating_sub(PADDING_BYTES));
     }
 
-    /// A peer accepts only short commands before the hello.
+    /// Queues padding as several PINGs, because a peer accepts only short commands before the
+    /// hello.
     fn pad(&mut self, bytes: usize) {
         for _ in 0..bytes.div_ceil(PADDING_BYTES) {
             self.pipe
@@ -212,7 +213,7 @@ impl<'a> Link<'a> {
         handle: &Rc<Handle>,
     ) -> Result<LinkError, LinkError> {
         self.rest = Some(Rest::new(peer, side));
-        // Messages that arrived together with the hello.
+        // Pass on the messages that arrived together with the hello.
         self.hand_over(peer, side)?;
         self.keep_alive(peer, side)?;
 
@@ -299,8 +300,8 @@ impl<'a> Link<'a> {
 
     fn take(&mut self, peer: Instance, side: Side) -> Taken {
         let Self { driver, pipe, .. } = self;
-        let filled = self.compressor.as_mut().map(|it| {
-            it.fill(driver, pipe, |packer| {
+        let filled = self.compressor.as_mut().map(|compressor| {
+            compressor.fill(driver, pipe, |packer| {
                 let has_room = |it: &Packer| it.waiting_bytes() < PIECE_BYTES;
                 take_messages(driver, (peer, side), packer, has_room, Packer::add);
             })
@@ -325,7 +326,7 @@ impl<'a> Link<'a> {
                 Read::Closed => return Err(LinkError::Closed),
                 Read::More => {
                     self.note_received(handle);
-                    // The record may begin with WAKE, which the core must learn of first.
+                    // The incomplete record may begin with WAKE, which the core must see first.
                     if side == Side::Dialed || self.is_awake() {
                         self.hand_over(peer, side)?;
                     }
@@ -401,7 +402,7 @@ impl<'a> Link<'a> {
         Ok(has_pong || !self.scanned.spans.is_empty())
     }
 
-    /// Tells the core that bytes have arrived, and passes it their messages.
+    /// Tells the core that bytes have arrived, and passes the complete messages to it.
     fn hand_over(&mut self, peer: Instance, side: Side) -> Result<(), LinkError> {
         let Scanned { spans, chunk, .. } = std::mem::take(&mut self.scanned);
         let arrival = match side {
@@ -429,7 +430,7 @@ impl<'a> Link<'a> {
     }
 }
 
-/// Moves messages from the core to a queue while it has room.
+/// Moves messages from the core to a queue while the queue has room.
 fn take_messages<Q>(
     driver: &Driver,
     (peer, side): (Instance, Side),

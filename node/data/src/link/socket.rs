@@ -4,8 +4,9 @@ use std::io;
 
 use tokio::net::TcpStream;
 
-/// The core takes turns between patterns, but the system's queue does not. Without a limit, it
-/// grows to 4 MiB, and a request waits 8 s behind a publisher on a link of 4 Mbit/s.
+/// Limits the unsent bytes in the kernel. The core interleaves the messaging patterns fairly, but
+/// the kernel's queue does not. Without a limit, that queue grows to 4 MiB, and a request waits 8 s
+/// behind a publisher on a link of 4 Mbit/s.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES: u32 = 256 << 10;
 

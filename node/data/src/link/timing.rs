@@ -9,12 +9,11 @@ pub use zmesh_core::life::JOIN_TIMEOUT;
 /// How often each side sends a PING, unless the link rests.
 pub const PING_EVERY: Duration = Duration::from_secs(1);
 
-/// A link is closed if nothing arrives for this long. This is longer than gossip needs to find a
-/// dead host, because it is for connections that break between two living nodes.
+/// A link is closed if nothing arrives for this long. This is longer than gossip needs to detect a
+/// dead host, because the timeout is meant for connections that break between two live nodes.
 pub const SILENCE: Duration = Duration::from_secs(4);
 
-/// The minimum time between two acks that the peer has not asked for, because each one wakes two
-/// nodes.
+/// The minimum time between two acks that the peer has not asked for. Each ack wakes two nodes.
 pub const REPLY_DELAY: Duration = Duration::from_millis(1);
 
 /// The maximum time until the first byte of the peer arrives: two round trips of 2 s.
@@ -29,11 +28,13 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(12);
 /// The round trips of handshake and hello with a key.
 const ROUND_TRIPS: u32 = 4;
 
-/// Those until the first byte of a self-test: the relay's handshake, and its connection back.
+/// The round trips until the first byte of a self-test: the handshake with the relay, and the
+/// relay's connection back to this node.
 pub(super) const SELF_TEST_ROUND_TRIPS: u32 = 6;
 
-/// The maximum time for handshake and hello, if the peer's first byte took this long. More than
-/// [`CONNECT_TIMEOUT`] means that this node was paused, which says nothing about the route.
+/// The maximum time for handshake and hello, given how long the peer's first byte took. A time
+/// above [`CONNECT_TIMEOUT`] is capped: it means that this node was paused, and says nothing about
+/// the route.
 pub fn open_timeout(first_byte: Duration) -> Duration {
     OPEN_TIMEOUT + first_byte.min(CONNECT_TIMEOUT) * ROUND_TRIPS
 }

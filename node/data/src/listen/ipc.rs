@@ -14,7 +14,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use super::BACKLOG;
 use crate::settings::IPC_MODE;
 
-/// The file of a bound socket, with its inode. It is removed when this is dropped.
+/// The path and inode of a bound socket's file. Dropping this value removes the file.
 #[derive(Debug)]
 pub struct SocketFile(Option<(PathBuf, u64)>);
 
@@ -45,7 +45,7 @@ pub(super) fn listen(path: &Path, mode: Option<u32>) -> io::Result<(UnixListener
     Ok((socket.into(), file))
 }
 
-/// Fails as [`listen`] would if no process had the path.
+/// Returns the error that [`listen`] would return if no process were using the path.
 pub(super) fn probe(path: &Path) -> io::Result<()> {
     if SockAddr::unix(system_path(path))?.as_pathname().is_none() {
         return Ok(());
@@ -57,7 +57,7 @@ pub(super) fn probe(path: &Path) -> io::Result<()> {
 
 /// Fails unless this user can create files in the folder.
 pub(crate) fn check_writable(folder: &Path) -> io::Result<()> {
-    // With the dot, a file is no folder.
+    // The appended dot makes the check fail if the path is a file instead of a folder.
     Ok(access(
         folder.join("."),
         Access::WRITE_OK | Access::EXEC_OK,
@@ -70,7 +70,7 @@ fn new_socket() -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Whether a process that has ended has left its socket at this path.
+/// Whether the path has a socket that was left behind by a process that has ended.
 fn is_stale(path: &Path, address: &SockAddr) -> io::Result<bool> {
     if !has_socket(path)? {
         return Ok(false);
@@ -89,11 +89,11 @@ fn has_socket(path: &Path) -> io::Result<bool> {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // libzmq replaces the file of another process when it binds.
+        // Compare the inode, because libzmq in another process replaces the file when it binds.
         if let Some((path, inode)) = &self.0
             && fs::symlink_metadata(path).is_ok_and(|it| it.ino() == *inode)
         {
-            // The next start removes a file that stays.
+            // If this fails, the next start removes the file.
             let _ = fs::remove_file(path);
         }
     }

@@ -10,7 +10,7 @@ use crate::metrics::Metrics;
 use crate::settings::{Endpoint, EndpointAddress};
 use crate::zmtp::stream::{Peer, Stream};
 
-/// A socket that listens, before a runtime has it.
+/// A listening socket that is not yet registered with a tokio runtime.
 #[derive(Debug)]
 pub enum Bound {
     Tcp(std::net::TcpListener),
@@ -18,7 +18,7 @@ pub enum Bound {
     Ipc(std::os::unix::net::UnixListener, SocketFile),
 }
 
-/// A socket that listens.
+/// A listening socket that is registered with a tokio runtime.
 #[derive(Debug)]
 pub(crate) enum Listener {
     Tcp(tokio::net::TcpListener),
@@ -46,7 +46,8 @@ impl Bound {
         bound.map_err(with_remedy)
     }
 
-    /// Fails as [`Self::of`] would if the address were free. Returns that address, if it is TCP.
+    /// Returns the error that [`Self::of`] would return if the address were free. Otherwise,
+    /// returns the resolved address of a TCP endpoint.
     pub fn probe(endpoint: &Endpoint) -> Result<Option<SocketAddr>, String> {
         let probed = match &endpoint.address {
             EndpointAddress::Tcp { host, port } => {
@@ -60,7 +61,7 @@ impl Bound {
         probed.map_err(with_remedy)
     }
 
-    /// Its port, if it has one.
+    /// The local address, if this is a TCP socket.
     pub(crate) fn tcp_address(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(listener) => listener.local_addr().ok(),
@@ -69,7 +70,7 @@ impl Bound {
         }
     }
 
-    /// Passes it to the current runtime.
+    /// Registers the socket with the current tokio runtime.
     pub(crate) fn register(self) -> io::Result<Listener> {
         Ok(match self {
             Self::Tcp(listener) => Listener::Tcp(tokio::net::TcpListener::from_std(listener)?),

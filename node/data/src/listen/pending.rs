@@ -12,13 +12,13 @@ use crate::zmtp::CloseReason;
 /// The connections with an unfinished handshake.
 #[derive(Debug)]
 pub(crate) struct Pending {
-    /// Oldest first.
+    /// For each connection, the signal that closes it; oldest first.
     waiting: RefCell<VecDeque<Rc<Notify>>>,
-    /// The limit.
+    /// The maximum length of `waiting`.
     most: usize,
 }
 
-/// Removes the connection when its handshake has ended.
+/// Removes a connection from the list when dropped, which happens when its handshake ends.
 struct Slot<'a> {
     pending: &'a Pending,
     own: Rc<Notify>,
@@ -32,7 +32,7 @@ impl Pending {
         }
     }
 
-    /// Runs a part of a handshake. If there are too many others, the oldest one is closed.
+    /// Runs a part of a handshake. If too many handshakes are unfinished, the oldest one fails.
     pub(crate) async fn within<T>(
         &self,
         part: impl Future<Output = Result<T, CloseReason>>,

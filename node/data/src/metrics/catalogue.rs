@@ -1,7 +1,7 @@
 //! Defines every metric of a node: its name, type, labels and help text.
 //!
-//! The values of labels are bounded: lists in this code, names of members, and at most twenty
-//! topics, services and queues. Every series also has the labels `cluster` and `node`.
+//! Each label has a bounded set of values: a fixed list in this code, the names of members, or at
+//! most twenty topics, services or queues. Every series also has the labels `cluster` and `node`.
 
 mod disk;
 mod edges;

@@ -41,8 +41,8 @@ impl Family {
     }
 }
 
-/// A histogram that is counted elsewhere or here. All of its buckets exist from the start, because
-/// a bucket that appeared with its first count would have no rate then.
+/// A histogram whose values are either observed here or copied from elsewhere. All buckets exist
+/// from the start, because Prometheus has no rate for the count with which a bucket first appears.
 #[derive(Clone, Debug)]
 pub(super) struct Copied {
     desc: Desc,
@@ -91,7 +91,7 @@ impl Copied {
         });
     }
 
-    /// The lock is held briefly, and only some times a second.
+    /// The lock is held briefly, and only a few times a second.
     fn change(&self, change: impl FnOnce(&mut Numbers)) {
         change(&mut self.numbers.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -114,10 +114,10 @@ impl Collector for Copied {
             bucket.set_cumulative_count(below);
             buckets.push(bucket);
         }
-
         histogram.set_bucket(buckets);
         histogram.set_sample_count(numbers.counts.iter().sum());
         histogram.set_sample_sum(numbers.sum.as_secs_f64());
+
         let mut series = Series::default();
         series.set_histogram(histogram);
 

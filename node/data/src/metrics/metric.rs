@@ -16,7 +16,7 @@ pub enum Kind {
 /// One metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metric {
-    /// Its name: base units, counters end in `_total`.
+    /// The name, with a base unit such as seconds or bytes. A counter's name ends in `_total`.
     pub name: &'static str,
     /// Its type.
     pub kind: Kind,

@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 use super::Metrics;
 use crate::metrics::SHORTAGES;
 
-/// How often a shortage is logged. It lasts until an operator acts, and each port fails ten times a
-/// second.
+/// How often a shortage is logged. A shortage lasts until an operator acts, and meanwhile each port
+/// fails ten times a second.
 const LOG_AGAIN: Duration = Duration::from_secs(300);
 
-/// When it was last logged. This is global, because the limit is that of the process.
+/// When a shortage was last logged. This is global, because the limit applies to the whole process.
 static LOGGED: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// The ports that accept connections, and connections to other nodes.
+/// The values of the label `wanted_for`: the ports that accept connections, and `dial` for
+/// connections to other nodes.
 pub(crate) const WANTED_FOR: [&str; 5] = ["clients", "workers", "links", "gossip", "dial"];
 
 /// Counts and logs a connection that failed. `wanted_for` is one of [`WANTED_FOR`].

@@ -37,7 +37,7 @@ const STOP_POLL: Duration = Duration::from_millis(10);
 /// How long to wait for the data thread to end before the process exits without it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often the progress of a move is noted. That visits every queue.
+/// How often the progress of a rebalance is reviewed. Each review visits every queue.
 const REVIEW_MOVE_EVERY: Duration = Duration::from_secs(10);
 
 /// The data thread is busy if it works for this fraction of the time.
@@ -52,7 +52,7 @@ pub struct IdleThread {
 type Job = Box<dyn FnOnce() + Send>;
 
 impl IdleThread {
-    /// The thread ends if this is dropped.
+    /// Spawns the thread, which ends when the returned handle is dropped.
     pub fn spawn() -> io::Result<Self> {
         let (jobs, received) = std::sync::mpsc::channel::<Job>();
         let work = move || received.into_iter().for_each(|job| job());
@@ -60,8 +60,8 @@ impl IdleThread {
         Ok(Self { jobs, thread })
     }
 
-    /// Opens the data folder, if there is one. Each thread has its own heap, so the data thread
-    /// could never reuse the memory of rows that another one has read.
+    /// Opens the data folder, if there is one, on the data thread. Each thread has its own heap, so
+    /// the data thread could never reuse the memory of rows that another thread has read.
     pub fn open_folder(&self, config: &NodeConfig) -> Result<Option<(Folder, Rows)>, FolderError> {
         let config = config.clone();
         let (done, opened) = std::sync::mpsc::channel();
@@ -90,7 +90,7 @@ pub struct Settings {
     pub config: NodeConfig,
     pub clients: StdListener,
     pub links: StdListener,
-    /// The endpoints, and the listener of each that binds at the start.
+    /// The endpoints and, in `bound`, the listener of each one that was bound at the start.
     pub endpoints: watch::Receiver<Vec<Wanted>>,
     pub bound: Vec<Option<Bound>>,
     /// The data folder, with its rows.
@@ -134,7 +134,8 @@ impl DataThread {
         let asked = std::time::Instant::now();
         while !self.thread.is_finished() {
             if asked.elapsed() > STOP_TIMEOUT {
-                // Otherwise, it has stopped, and only frees the memory of a large backlog.
+                // If the channel is closed, the thread has stopped serving, and is only freeing the
+                // memory of a large backlog.
                 if !self.queries.queries.is_closed() {
                     tracing::error!("the data thread hangs, exiting without it: this is a bug");
                 }
@@ -195,7 +196,8 @@ async fn run(
 
 /// Passes each view to the core, and keeps a link to every live member.
 async fn follow_view(driver: Rc<Driver>, mut views: watch::Receiver<Arc<View>>) {
-    // A link carries this node's record, which would replace a running node with the same name.
+    // Wait for the join before dialing. A link carries this node's record, which would replace that
+    // of a running node with the same name.
     if views.wait_for(|it| it.membership.joined).await.is_err() {
         return;
     }
@@ -226,8 +228,8 @@ async fn follow_view(driver: Rc<Driver>, mut views: watch::Receiver<Arc<View>>) 
 }
 
 /// Triggers the core's timeouts. The delay of this task is the lag of the data thread. Gossip
-/// spreads it, so that other nodes notice a data thread that hangs. Gossip also learns which peers'
-/// links have received data.
+/// spreads the lag, so that other nodes notice a data thread that hangs. The task also tells gossip
+/// which peers' links have received data.
 async fn keep_time(driver: Rc<Driver>) {
     let runtime = tokio::runtime::Handle::current().metrics();
     let mut measured = (Instant::now(), Duration::ZERO);
@@ -241,7 +243,8 @@ async fn keep_time(driver: Rc<Driver>) {
         driver.metrics.observe(&DATA_LAG, due.elapsed());
         driver.gossip.lag(due.elapsed());
 
-        // This is too expensive for each deadline of a request.
+        // Do the periodic work only on the router's tick. It is too expensive for every deadline of
+        // a request.
         let is_tick = driver.read(|core| core.router().next_deadline()) <= driver.now();
         if is_tick {
             let now = (Instant::now(), runtime.worker_total_busy_duration(0));
@@ -256,14 +259,15 @@ async fn keep_time(driver: Rc<Driver>) {
         driver.handle(Input::Clock(crate::clock::wall()));
         driver.handle(Input::Timeout);
         if is_tick {
-            // The core knows by now whether this node was paused.
+            // Review links after the timeout, when the core knows whether this node was paused.
             driver.review_links();
         }
         driver.poll_life();
     }
 }
 
-/// Logs moves, and lets the core notice one that is stuck even if nobody asks.
+/// Logs when a rebalance starts and ends, and lets the core notice a stuck rebalance even if nobody
+/// asks for a report.
 async fn follow_moves(driver: Rc<Driver>) {
     let mut was_moving = false;
     loop {

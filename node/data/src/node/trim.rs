@@ -1,4 +1,4 @@
-//! Returns the memory of a past backlog to the system. glibc keeps it for the process otherwise.
+//! Returns the memory of a past backlog to the system. glibc would otherwise keep it.
 
 use std::rc::Rc;
 
@@ -6,11 +6,12 @@ use zmesh_core::core::Core;
 
 use crate::driver::Driver;
 
-/// For how many checks, one a second, a backlog must be gone. One that returns at once reuses its
-/// memory.
+/// For how many checks, one per second, a backlog must be gone before a trim. A backlog that
+/// returns sooner reuses the memory.
 const CHECKS: u32 = 10;
 
-/// Less is not worth it: other threads cannot allocate while their memory is searched.
+/// The least memory that is worth a trim. Other threads cannot allocate while their heaps are
+/// searched.
 const WORTHWHILE_BYTES: usize = 4 << 20;
 
 /// The highest use of memory since the last trim.
@@ -18,7 +19,7 @@ const WORTHWHILE_BYTES: usize = 4 << 20;
 struct Peak {
     bytes: usize,
     checks_below: u32,
-    /// The use and the resident memory at the last check.
+    /// The bytes in use and the resident memory at the last check.
     last: Option<(usize, usize)>,
 }
 
@@ -43,7 +44,7 @@ impl Peak {
     }
 }
 
-/// Runs as long as the data thread.
+/// Checks every second whether to trim, for as long as the data thread runs.
 pub(super) async fn trim_after_backlogs(driver: Rc<Driver>) {
     let mut peak = Peak {
         last: resident_bytes().map(|it| (0, it)),
@@ -68,19 +69,19 @@ fn resident_bytes() -> Option<usize> {
     Some(kilobytes.parse::<usize>().ok()? << 10)
 }
 
-/// Maps each large buffer separately, so that freeing it returns its memory. Otherwise the heap of
-/// each thread keeps the gaps, and small allocations split them until no large buffer fits. Under
-/// overload, such a heap grows without end. Each mapped buffer costs page faults, but forwarded
-/// messages reuse theirs.
+/// Makes glibc map each large buffer separately, so that freeing the buffer returns its memory.
+/// Otherwise the heap of each thread keeps the gaps, and small allocations split them until no
+/// large buffer fits. Under overload, such a heap grows without limit. Each mapped buffer costs
+/// page faults, but forwarded messages reuse their buffers.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "no library offers this function")]
 pub fn fit_allocator(memory: usize) {
     use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
 
-    // With more memory, the budgets leave room for the gaps.
+    // With 8 GiB or more, the budgets leave enough room for the gaps.
     if (memory as u64) < 8 << 30 {
         let large = (memory / 8192).max(64 << 10) as i32;
-        // SAFETY: it takes no pointer, and only sets numbers that later allocations compare with.
+        // SAFETY: `mallopt` takes no pointer, and only sets thresholds for later allocations.
         unsafe {
             mallopt(M_MMAP_THRESHOLD, large);
             mallopt(M_TRIM_THRESHOLD, 64 * large);
@@ -95,7 +96,7 @@ pub fn fit_allocator(_memory: usize) {}
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "no library offers this function")]
 fn trim() {
-    // SAFETY: it takes no pointer, and any thread may call it at any time.
+    // SAFETY: `malloc_trim` takes no pointer, and any thread may call it at any time.
     unsafe { nix::libc::malloc_trim(0) };
 }
 

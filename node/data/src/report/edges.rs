@@ -8,25 +8,25 @@ use serde::{Deserialize, Serialize};
 pub struct Edges {
     /// The number of edges that are connected.
     pub online: u64,
-    /// The number of the others.
+    /// The number of edges that are not connected.
     pub offline: u64,
-    /// Of these, the ones without contact for `edge-warn-after`.
+    /// The number of offline edges that have had no contact for `edge-warn-after`.
     pub away: u64,
-    /// That setting of the answering node.
+    /// The answering node's `edge-warn-after`.
     #[serde(default)]
     pub warn_after_seconds: f64,
     /// The names that several edges with the same rule use at the same time.
     #[serde(default)]
     pub duplicates: Vec<String>,
-    /// The number of connected edges for which something has waited for 15 s.
+    /// The number of connected edges that are behind: an item has waited for 15 s or longer.
     #[serde(default)]
     pub behind: u64,
-    /// The one of these with the longest wait.
+    /// Of the edges that are behind, the one with the longest wait.
     #[serde(default)]
     pub furthest_behind: Option<Edge>,
-    /// The sum of their backlogs.
+    /// The sum of the backlogs of all edges.
     pub backlog: EdgeBacklog,
-    /// Those with problems first, and otherwise by name.
+    /// The edges: first those with problems, and otherwise by name.
     pub edges: Vec<Edge>,
     /// Set if the answering node is part of an edge.
     pub uplink: Option<Uplink>,
@@ -36,26 +36,26 @@ pub struct Edges {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Edge {
-    /// Its cluster, or else the name of one of its nodes.
+    /// The edge's cluster, or else the name of one of its nodes.
     pub name: String,
-    /// The name of its rule, if it has one.
+    /// The name of the edge's client rule, if it has one.
     pub client: Option<String>,
     /// `online` or `offline`.
     pub state: String,
-    /// The version of its program.
+    /// The edge's version of zmesh.
     pub version: String,
-    /// The node of the hub that it was last connected to.
+    /// The hub node that the edge was last connected to.
     pub node: String,
     /// The time since its last ping.
     pub last_contact_seconds: f64,
-    /// Its backlog then.
+    /// The edge's backlog at its last ping.
     pub backlog: EdgeBacklog,
-    /// What has waited for some seconds, in both directions. The oldest comes first.
+    /// The items that have waited for some seconds, in either direction. The oldest comes first.
     #[serde(default)]
     pub waiting: Vec<EdgeWait>,
 }
 
-/// What an edge has not moved to its hub.
+/// The items that an edge has not yet forwarded to its hub.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct EdgeBacklog {
@@ -70,24 +70,25 @@ pub struct EdgeBacklog {
     pub refused: u64,
 }
 
-/// The oldest of the items of one kind that wait for an uplink.
+/// The oldest item of one kind that waits for an uplink.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct EdgeWait {
     /// `tasks`, `values`, `messages` or `requests`.
     pub kind: String,
-    /// `hub` or `edge`.
+    /// Where the item is going: `hub` or `edge`.
     pub to: String,
-    /// `offline`, `line`, `hub`, `refused` or `paused`.
+    /// Why the item waits: `offline`, `line`, `hub`, `refused` or `paused`.
     pub reason: String,
-    /// Its age.
+    /// The item's age.
     pub seconds: f64,
 }
 
 impl EdgeWait {
     const BEHIND_SECONDS: f64 = 15.0;
 
-    /// The first wait that makes an edge count as behind. Other reasons have their own findings.
+    /// The first wait that makes an edge count as behind. Only the reasons `line` and `hub` count,
+    /// because the others have their own findings.
     #[doc(hidden)]
     pub fn behind(all: &[Self]) -> Option<&Self> {
         all.iter()
@@ -103,33 +104,33 @@ pub struct Uplink {
     pub name: String,
     /// `online` or `offline`.
     pub state: String,
-    /// For how long it has been in this state.
+    /// How long the uplink has been in this state.
     pub state_seconds: f64,
-    /// The node of the hub, while it is online.
+    /// The hub's node, while the uplink is online.
     pub hub_node: Option<String>,
     /// Whether this node has the connection.
     pub holder: bool,
-    /// If so, the round trip of the last ping in microseconds.
+    /// The round-trip time of the last ping in microseconds, if this node has the connection.
     pub rtt_us: Option<u64>,
-    /// That of the whole edge.
+    /// The backlog of the whole edge.
     pub backlog: EdgeBacklog,
-    /// What has waited for some seconds, in both directions. The oldest comes first.
+    /// The items that have waited for some seconds, in either direction. The oldest comes first.
     #[serde(default)]
     pub waiting: Vec<EdgeWait>,
-    /// Up to ten permissions that it lacks, such as `push orders`.
+    /// Up to ten permissions that the edge lacks, such as `push orders`.
     pub denied: Vec<String>,
     /// The prefixes of the names that stay at the edge.
     pub local: Vec<String>,
-    /// While it is offline: why this node's last attempt has failed.
+    /// Why this node's last attempt to connect has failed. Only set while the uplink is offline.
     pub last_error: Option<String>,
-    /// At the node that has the connection: the addresses of the hub at which a new one would fail,
-    /// with their errors.
+    /// The hub's addresses at which a new connection would fail, with their errors. Only set at the
+    /// node that has the connection.
     #[serde(default)]
     pub broken_routes: Option<String>,
     /// Whether the outbox of acked messages is full.
     #[serde(default)]
     pub outbox_full: bool,
-    /// The acked messages of this node that a full outbox has not stored.
+    /// How many of this node's acked messages were not stored, because the outbox was full.
     #[serde(default)]
     pub overflow_total: u64,
 }

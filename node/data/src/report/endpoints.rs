@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// `GET /api/v1/endpoints`: the endpoints of the answering node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Endpoints {
-    /// In the order of the settings.
+    /// The endpoints, in the order of the settings.
     pub endpoints: Vec<Endpoint>,
 }
 
@@ -14,36 +14,38 @@ pub struct Endpoints {
 pub struct Endpoint {
     /// `bind` or `connect`.
     pub role: String,
-    /// As in the settings. A bound one has its real port.
+    /// The address as in the settings, but with the actual port if the endpoint is bound.
     pub address: String,
-    /// The socket type of the program, or [`Endpoint::TUNNEL`]; none if it is like the client port.
+    /// The socket type of the program, or [`Endpoint::TUNNEL`]. `None` if the endpoint behaves like
+    /// the client port.
     pub socket: Option<String>,
     /// Its topic, service, queue or tunnel.
     pub name: Option<String>,
-    /// The prefixes that cross it; empty for all.
+    /// The prefixes of the messages that cross the endpoint. If the list is empty, all messages do.
     pub prefixes: Vec<String>,
     /// Whether only one of the nodes with this address connects.
     pub failover: bool,
     /// One of [`Endpoint::STATES`].
     pub state: String,
-    /// For how long it has been in this state.
+    /// How long the endpoint has been in this state.
     pub state_seconds: f64,
     /// Its open connections.
     pub connections: u32,
-    /// Why it last failed to bind or connect, refused a program, or lost its connection.
+    /// Why the endpoint last failed to bind or connect, refused a program, or lost its connection.
     pub last_error: Option<String>,
-    /// How long ago that was.
+    /// The time since `last_error`.
     pub last_error_seconds: Option<f64>,
 }
 
 impl Endpoint {
-    /// It is bound; it has a connection; another node has the connection; it tries again.
+    /// The states of an endpoint: it is bound (`listening`), has a connection (`connected`), leaves
+    /// the connection to another node (`standby`), or keeps trying to bind or connect (`down`).
     pub const STATES: [&'static str; 4] = ["listening", "connected", "standby", "down"];
 
     /// The `socket` of a tunnel, which carries any socket type.
     pub const TUNNEL: &'static str = "TUNNEL";
 
-    /// The name of its tunnel, if it is the end of one.
+    /// The name of the tunnel, if this endpoint is an end of one.
     pub fn tunnel(&self) -> Option<&str> {
         let is_tunnel = self.socket.as_deref() == Some(Self::TUNNEL);
         self.name.as_deref().filter(|_| is_tunnel)

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 /// One event. This is also the second frame of messages on the topics `$zmesh.event.…`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// The kind of event, such as `member.dead`. The topic of its message is `$zmesh.event.` and
-    /// this.
+    /// The kind of event, such as `member.dead`. The topic of the event's message is
+    /// `$zmesh.event.` followed by this name.
     pub event: String,
     /// The node that saw it.
     pub node: String,
-    /// Number of the event at that node, increasing by one since its start.
+    /// The event's sequence number at that node, counted from the node's start.
     pub seq: u64,
-    /// When, by that node's clock, in milliseconds since 1970.
+    /// When the event happened, in milliseconds since 1970 by that node's clock.
     pub at_ms: u64,
     /// What it is about: the name of a member, or the address of a client.
     pub subject: String,

@@ -2,7 +2,7 @@
 
 use super::{ConfigError, MAX_RULES};
 
-/// Checks a list of rules, given by the name and the error of each. No two may have the same name.
+/// Checks a list of rules, each given as its name and its problem, if any. Names must be unique.
 pub(super) fn check_table(
     setting: &'static str,
     rules: Vec<(&String, Option<String>)>,
@@ -45,7 +45,7 @@ pub(super) fn is_host_and_port(text: &str) -> bool {
     split.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|p| p > 0))
 }
 
-/// Whether a gossip record can have this host, with any port.
+/// Whether this host is valid in a gossip record, with any port.
 pub(super) fn is_advertisable(host: &str) -> bool {
     let address = format!("{}:{}", bracketed(host), u16::MAX);
     zmesh_gossip::Config::local()

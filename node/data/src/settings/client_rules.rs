@@ -1,20 +1,23 @@
-//! Rules for all clients whose names begin with a prefix. Each of these clients gets a copy, with
-//! its name in place of a placeholder.
+//! Prefix rules, which apply to all clients whose names begin with a prefix. Each such client gets
+//! its own copy of the rule, with the client's name in place of a placeholder.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::{ClientRule, ConfigError, Right, RuleSubject, Security};
 
-/// Stands for the client's name. In a rule with a `name`, it is ordinary text.
+/// In a prefix rule, this placeholder stands for the client's name. In a rule with a `name`, it is
+/// ordinary text.
 pub const NAME_PLACEHOLDER: &str = "{name}";
 
-/// In a list of prefixes, this allows everything. No topic, service or queue can have this name.
-/// Only the settings give it that meaning, so a token cannot widen its rule with it.
+/// A list of prefixes that contains this word allows everything. No topic, service or queue can
+/// have this name. The word has that meaning only in the settings, so a token cannot use it to
+/// widen its rule.
 pub const EVERYTHING: &str = "$zmesh.all";
 
-/// Whether a name can replace the placeholder. It has none of the characters that may follow that,
-/// so the prefix of one client never covers that of another.
+/// Whether a client's name can replace the placeholder. A plain name contains none of the
+/// separators that must follow the placeholder, so one client's prefix never covers another
+/// client's.
 pub fn is_plain_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(is_plain)
 }
@@ -23,7 +26,7 @@ fn is_plain(it: char) -> bool {
     it.is_ascii_alphanumeric() || it == '-' || it == '_'
 }
 
-/// How the names of its clients begin, if a rule is for several.
+/// The prefix of the client names that a rule applies to, or `None` if it is no prefix rule.
 pub fn client_prefix(rule: &ClientRule) -> Option<&str> {
     match RuleSubject::of(&rule.name) {
         RuleSubject::Prefix(prefix) => Some(prefix),
@@ -32,7 +35,8 @@ pub fn client_prefix(rule: &ClientRule) -> Option<&str> {
 }
 
 impl Security {
-    /// The rules by the names of single clients, and that for all others.
+    /// All rules, with each prefix rule replaced by one copy for each of its clients. The result
+    /// has the rules for single clients, and any rule for all other clients.
     pub fn expanded_rules(&self) -> Vec<ClientRule> {
         let named = self.named_by_prefix().into_iter();
         let mut copies = Vec::from_iter(named.map(|(index, name)| {
@@ -41,12 +45,14 @@ impl Security {
         }));
         let single = self.rules.iter().cloned().enumerate();
         copies.extend(single.filter(|it| client_prefix(&it.1).is_none()));
-        // A name that several rules cover belongs to the share of the first.
+        // Keep the order of the settings. If several rules cover a topic or queue, its memory
+        // counts against the share of the first rule.
         copies.sort_by_key(|it| it.0);
         copies.into_iter().map(|it| widened(it.1)).collect()
     }
 
-    /// The clients without a rule of their own, each after the index of its longest prefix.
+    /// The clients that have no rule of their own but match a prefix rule. Each pair has the index
+    /// of the rule with the longest matching prefix, and the client's name.
     fn named_by_prefix(&self) -> BTreeSet<(usize, &str)> {
         let own = BTreeSet::from_iter(self.rules.iter().map(|it| &it.name));
         let rules = self.rules.iter().enumerate();
@@ -88,7 +94,7 @@ impl Security {
     }
 }
 
-/// Removes the lists that allow [`EVERYTHING`].
+/// Replaces each list that contains [`EVERYTHING`] with `None`, which means no restriction.
 fn widened(mut rule: ClientRule) -> ClientRule {
     let lists = [
         &mut rule.publish,

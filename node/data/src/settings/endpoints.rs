@@ -39,12 +39,13 @@ pub struct Endpoint {
     pub service: Option<String>,
     /// The queue of a PUSH or PULL socket.
     pub queue: Option<String>,
-    /// The tunnel that it is an end of. It then has only a role, an address and a mode.
+    /// The name of the tunnel, if this is an end of one. Such an endpoint has only a role, an
+    /// address and a mode.
     pub tunnel: Option<String>,
-    /// Only messages whose first frame in the program begins with one of these cross the endpoint.
-    /// If it is empty, all do.
+    /// Only messages whose first frame, as the program sees it, begins with one of these prefixes
+    /// cross the endpoint. If the list is empty, all messages do.
     pub prefixes: Vec<String>,
-    /// How many requests a ROUTER socket has at a time; 1 if unset.
+    /// How many requests a ROUTER socket may have in flight; 1 if unset.
     pub credit: Option<u32>,
     /// Whether requests have the deadline of their service, and requesters get errors.
     pub errors: bool,
@@ -52,13 +53,14 @@ pub struct Endpoint {
     pub failover: bool,
     /// The permissions of a bound `ipc://` file; `0o660` if unset.
     pub mode: Option<u32>,
-    /// The public key of the program. With it, the node connects with CURVE.
+    /// The public key of the program. If it is set, the node connects with CURVE.
     pub server_key: Option<PublicKey>,
-    /// The node's key for that, or a random one. A bound endpoint uses it in place of the mesh's.
+    /// The node's key pair for CURVE; a random one if unset. A bound endpoint uses this key instead
+    /// of the mesh's.
     pub key: Option<KeyPair>,
-    /// With this, the node connects with PLAIN.
+    /// The user name for PLAIN. If it is set, the node connects with that mechanism.
     pub username: Option<String>,
-    /// The password for that; empty if unset.
+    /// The password for PLAIN; empty if unset.
     pub password: Option<Password>,
     /// The name of the client rule that applies. A client with a key of its own keeps its rule.
     pub client: Option<String>,
@@ -89,9 +91,9 @@ impl fmt::Debug for Password {
 /// Which side of a connection the node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It listens, and programs connect.
+    /// The node listens, and programs connect.
     Bind,
-    /// It connects to a program that listens.
+    /// The node connects to a program that listens.
     Connect,
 }
 
@@ -136,13 +138,14 @@ impl Endpoint {
         }
     }
 
-    /// The topic, service or queue that the program does not send, or the name of the tunnel.
+    /// The topic, service or queue that the endpoint supplies for the program, or the tunnel's
+    /// name.
     pub fn name(&self) -> Option<&str> {
         let names = [&self.topic, &self.service, &self.queue, &self.tunnel];
         names.into_iter().find_map(Option::as_deref)
     }
 
-    /// The socket type that stands for all with the same meaning: PUB for XPUB, and so on.
+    /// The endpoint's socket type in its basic form: PUB for XPUB, and so on.
     pub(crate) fn pattern(&self) -> Option<SocketType> {
         self.socket.map(SocketType::basic)
     }
@@ -153,8 +156,9 @@ impl Endpoint {
         Some([self.username.as_ref()?, password])
     }
 
-    /// What the nodes compete for, if it has `failover`. Endpoints that carry other messages do not
-    /// replace each other, and neither do those for a program on their own hosts.
+    /// The key that nodes compete for, if the endpoint has `failover`. Endpoints have different
+    /// keys, and so do not replace each other, if they carry different messages, or if each
+    /// connects to a program on its own host.
     pub(crate) fn contested(&self, host: &str) -> Option<String> {
         self.failover.then(|| {
             let host = if self.address.is_local() { host } else { "" };
@@ -212,7 +216,7 @@ impl SocketType {
         found.map(|(_, socket)| *socket)
     }
 
-    /// The type that stands for all with the same meaning.
+    /// The basic type with the same meaning: PUB for XPUB, REQ for DEALER, and so on.
     pub(crate) fn basic(self) -> Self {
         match self {
             Self::XPub => Self::Pub,

@@ -1,15 +1,15 @@
-//! The limits of a node, and how their defaults follow the memory that it may use.
+//! The limits of a node, and how their defaults depend on the memory that the node may use.
 
 use std::time::Duration;
 
 use super::NodeConfig;
 
-/// The tasks and replicas of a node take this fraction of its memory. After the loss of a node,
-/// they grow by half.
+/// The tasks and replicas of a node may take its memory divided by this number. After the loss of a
+/// node, they grow by half.
 pub(crate) const TASKS_FRACTION: usize = 7;
 
 /// Limits that keep one client from harming the node or its other clients.
-// This type is released and open, so a new limit is a field of `NodeConfig`.
+// This type is released and exhaustive, so a new limit must be a field of `NodeConfig`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Largest message (all frames with their headers) taken from a client or a link, in bytes.
@@ -31,11 +31,12 @@ pub struct Limits {
     /// that do not read lose messages. A message in several queues counts once. Queues with the
     /// policy `block` do not count.
     pub queue_budget_bytes: usize,
-    /// How much memory messages that are kept for new subscribers may take. Beyond this, the topics
-    /// that have been silent longest lose theirs.
+    /// How much memory the messages that are kept for new subscribers may take. Beyond this, the
+    /// topics that have been silent longest lose their messages.
     pub kept_bytes: usize,
-    /// How many bytes the tasks of all work queues of a node may take, plus 128 for each task,
-    /// before pushers have to wait. Each queue may still have an equal share.
+    /// How many bytes the tasks in all work queues of a node may take before pushers have to wait.
+    /// Each task counts 128 extra bytes. Beyond the limit, each queue may still fill an equal
+    /// share.
     pub tasks_budget_bytes: usize,
 }
 
@@ -65,8 +66,9 @@ impl NodeConfig {
         }
     }
 
-    /// The budgets that follow the memory, each with its fraction of it. They leave room for
-    /// replicas, for messages that are being copied, and for the buffers of the kernel.
+    /// The budgets that depend on the memory, each with the number by which the memory is divided.
+    /// They leave room for replicas, for messages that are being copied, and for the kernel's
+    /// buffers.
     fn budgets(&mut self) -> [(&mut usize, usize); 6] {
         let limits = &mut self.limits;
         [
@@ -79,13 +81,13 @@ impl NodeConfig {
         ]
     }
 
-    /// An internal budget: its default, but at most this fraction of the memory.
+    /// An internal budget: `default`, but at most the memory divided by `fraction`.
     pub(crate) fn fitted(&self, default: usize, fraction: usize) -> usize {
         let most = self.memory_limit.map(|bytes| part(bytes, fraction));
         default.min(most.unwrap_or(usize::MAX))
     }
 
-    /// The same settings on a host without a limit of memory.
+    /// These settings as they would be on a host without a memory limit.
     pub(super) fn unfitted(&self) -> Self {
         let mut config = self.clone();
         let mut defaults = Self::named("");
@@ -100,7 +102,7 @@ impl NodeConfig {
     }
 }
 
-/// A fraction of the memory, in whole MiB.
+/// `bytes / fraction`, rounded down to whole MiB, but at least 1 MiB.
 fn part(bytes: usize, fraction: usize) -> usize {
     ((bytes / fraction) >> 20).max(1) << 20
 }

@@ -1,7 +1,8 @@
 //! Where the values in the rules for services and work queues come from.
 //!
-//! The rules of a [`NodeConfig`](super::NodeConfig) are complete. The program that has read them
-//! notes here what the user has written, so that the node can show it.
+//! The rules of a [`NodeConfig`](super::NodeConfig) have all values filled in. The program that
+//! reads the settings records here which of them the user has written, so that the node can show
+//! that.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ pub struct RuleOrigins {
     pub incomplete: Vec<IncompleteRule>,
 }
 
-/// A rule that drops settings of a wider one.
+/// A rule that overrides settings of a wider rule with defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct IncompleteRule {

@@ -8,8 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 const OUTSIDE_V4: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 const OUTSIDE_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1));
 
-/// This host's address on its route to a peer, or on its default route, if others can use it to
-/// connect to a listener on the wildcard address `bind`.
+/// This host's address on its route to `peer`, or on its default route. Returns `None` unless
+/// others can use that address to connect to a listener on the wildcard address `bind`.
 pub(crate) fn source(bind: IpAddr, peer: Option<SocketAddr>) -> Option<IpAddr> {
     let outside = if bind.is_ipv4() {
         OUTSIDE_V4
@@ -27,7 +27,8 @@ pub(crate) fn source(bind: IpAddr, peer: Option<SocketAddr>) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_unspecified())
 }
 
-/// Whether this host has the address. Other errors, such as a lack of descriptors, prove nothing.
+/// Whether this host has the address. Only `AddrNotAvailable` counts as a no, because other errors,
+/// such as a lack of file descriptors, prove nothing.
 pub(crate) fn is_assigned(ip: IpAddr) -> bool {
     !UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }

@@ -8,9 +8,9 @@ use crate::keys::{KeyPair, PublicKey};
 /// Decides who may connect. Without a key, everybody may, and nothing is encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
-    /// The key pairs of the mesh. A program with one of them can be a node, and one that knows its
-    /// public half can be a client. The node uses the first key, and accepts all of them. So a key
-    /// can be replaced while the mesh runs.
+    /// The key pairs of the mesh. A program that has one of these pairs can be a node, and a
+    /// program that knows a public key can be a client. The node uses the first key, and accepts
+    /// all of them, so a key can be replaced while the mesh runs.
     pub keys: Vec<KeyPair>,
     /// The accepted clients, by their keys, with their names. If unset, every client that knows the
     /// public key of the mesh is accepted.
@@ -53,16 +53,17 @@ impl PlainClients {
 }
 
 impl NodeConfig {
-    /// Whether an endpoint names this rule, which then has an effect without any key. The rule for
-    /// all clients does not count, because it also restricts the client port.
+    /// Whether an endpoint names this rule. Such a rule has an effect even without any key. The
+    /// rule for all clients does not count, because it also restricts the client port.
     #[doc(hidden)]
     pub fn is_endpoint_rule(&self, rule: &ClientRule) -> bool {
         let mut names = self.endpoints.iter().filter_map(|it| it.client.as_ref());
         rule.name != ANY_CLIENT && names.any(|name| *name == rule.name)
     }
 
-    /// The rules that match no key file or endpoint, so that only tokens can use them. With a rule
-    /// for `*` and no folder of clients, that is intended, and the list is empty.
+    /// The rules that match no key file or endpoint, so that only tokens can use them. The list is
+    /// empty if there is a rule for `*` and no folder of clients, because such rules are then
+    /// intended.
     #[doc(hidden)]
     pub fn rules_without_key(&self) -> Vec<String> {
         let Security {
@@ -84,8 +85,8 @@ impl NodeConfig {
 }
 
 impl Security {
-    /// Refuses settings that have no effect without a key, because they would leave a node open
-    /// that should be secured.
+    /// Refuses settings that have no effect without a key. Ignoring them would leave a node open
+    /// that was meant to be secured.
     pub(super) fn check(&self, config: &NodeConfig) -> Result<(), ConfigError> {
         let is_for_keys = |rule| !config.is_endpoint_rule(rule);
         let needs_key = [
@@ -132,7 +133,7 @@ impl Security {
             })
         };
 
-        let problem = self.http_origins.iter().find_map(|it| match &it[..] {
+        let problem = self.http_origins.iter().find_map(|entry| match &entry[..] {
             "*" if self.keys.is_empty() => Some(
                 "without a key, * would open the mesh to every web page: list the origins".into(),
             ),

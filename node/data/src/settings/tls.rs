@@ -22,7 +22,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads both in the PEM format. The node's own certificate comes first in the chain.
+    /// Reads a chain and its key in the PEM format. The node's own certificate must come first.
     pub fn from_pem(chain: &str, key: &str) -> Result<Self, ConfigError> {
         let wrong = |setting, problem: &str| ConfigError {
             setting,
@@ -40,8 +40,9 @@ impl Tls {
 
         let server = ServerConfig::builder_with_provider(Self::provider())
             .with_safe_default_protocol_versions()
-            .and_then(|it| {
-                it.with_no_client_auth()
+            .and_then(|builder| {
+                builder
+                    .with_no_client_auth()
                     .with_single_cert(chain.clone(), key)
             });
 
@@ -74,10 +75,11 @@ impl Tls {
         Arc::new(ring::default_provider())
     }
 
-    /// When the node's own certificate expires, since 1970.
+    /// When the node's own certificate expires, as the time since 1970.
     #[doc(hidden)]
     pub fn expires_at(&self) -> Option<Duration> {
-        // The library reveals the date only in this error.
+        // rustls reveals the date only in the error for an expired certificate, so provoke that
+        // error.
         let own = ParsedCertificate::try_from(self.chain.first()?).ok()?;
         let late = UnixTime::since_unix_epoch(Duration::MAX);
         match verify(&own, &RootCertStore::empty(), &[], late, &[]) {
@@ -101,7 +103,7 @@ impl fmt::Debug for Tls {
 }
 
 impl PartialEq for Tls {
-    /// The key follows from the certificate.
+    /// Compares only the chains, because the certificate determines the key.
     fn eq(&self, other: &Self) -> bool {
         self.chain == other.chain
     }

@@ -31,8 +31,9 @@ pub struct Certificates(Vec<CertificateDer<'static>>);
 #[derive(Debug)]
 pub struct Trust(Arc<ClientConfig>);
 
-/// The usual checks, but a trusted certificate may be the node's own even with `CA:TRUE`.
-/// `openssl req -x509` makes such certificates, and curl accepts them.
+/// Verifies a server's certificate as usual, with one exception: a trusted certificate may be the
+/// node's own even if it has `CA:TRUE`. `openssl req -x509` makes such certificates, and curl
+/// accepts them.
 #[derive(Debug)]
 struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
@@ -70,7 +71,7 @@ impl Certificates {
     }
 }
 
-/// Reads UTF-8, or UTF-16 with a byte order mark, which `>` writes in Windows PowerShell.
+/// Decodes UTF-8, or UTF-16 with a byte order mark. Windows PowerShell writes the latter with `>`.
 fn decode(bytes: &[u8]) -> String {
     let unit = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
@@ -105,10 +106,10 @@ impl Trust {
         Arc::clone(&self.0).into()
     }
 
-    /// Shakes hands with a host.
+    /// Performs the TLS handshake with a host.
     ///
     /// # Errors
-    /// `InvalidData` if its certificate is refused, and those of the socket.
+    /// `InvalidData` if the host's certificate is refused, or any error of the socket.
     pub fn connect<S: Read + Write>(&self, host: &str, mut socket: S) -> io::Result<TlsStream<S>> {
         let name = ServerName::try_from(host.to_string()).map_err(io::Error::other)?;
         let connection = ClientConnection::new(Arc::clone(&self.0), name);
@@ -130,7 +131,7 @@ impl ServerCertVerifier for Verifier {
         let parsed = ParsedCertificate::try_from(own)?;
         let all = self.algorithms.all;
         match verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, all) {
-            // The dates have been checked before this error.
+            // rustls has already checked the validity dates when it returns this error.
             Err(Error::InvalidCertificate(CertificateError::Other(error)))
                 if error.to_string().contains("CaUsedAsEndEntity") =>
             {

@@ -14,7 +14,7 @@ impl NodeConfig {
 }
 
 impl Endpoint {
-    /// The setting that it comes from.
+    /// The name of the setting that defines this endpoint.
     #[doc(hidden)]
     pub fn setting(&self) -> &'static str {
         self.tunnel.as_ref().map_or("endpoint", |_| "tunnel")

@@ -29,19 +29,20 @@ pub struct Uplink {
     pub ca: Option<Certificates>,
     /// The edge's key as a client of the hub; a random one if unset.
     pub key: Option<KeyPair>,
-    /// The public key of the hub, if that has one.
+    /// The public key of the hub, if the hub has a key.
     pub server_key: Option<PublicKey>,
-    /// The time between pings; 4.5 s if unset. A longer one saves traffic, but a break is noticed
-    /// only after three of them, and a NAT may forget the connection.
+    /// The time between pings; 4.5 s if unset. A longer time saves traffic, but a broken connection
+    /// is noticed only after three such intervals, and a NAT may forget the connection.
     pub ping: Option<Duration>,
     /// Topics, services and queues with these prefixes stay at the edge.
     pub local: Vec<String>,
-    /// Whether acked messages are refused while their outbox is full. Otherwise, they pass.
+    /// Whether acked messages are refused while their outbox is full. Otherwise, they are accepted
+    /// without being stored.
     pub refuses_overflow: bool,
 }
 
 impl Uplink {
-    /// The time between pings, also if it is unset.
+    /// The time between pings, or its default if it is unset.
     pub fn ping_every(&self) -> Duration {
         self.ping.unwrap_or(UPLINK_PING)
     }

@@ -120,8 +120,9 @@ impl CloseReason {
         }
     }
 
-    /// Describes the clients that are refused for this reason, if it shows that a program cannot
-    /// work. Scanners and health checks cause the other reasons, too.
+    /// Describes the clients that are refused for this reason, if the reason shows that a program
+    /// cannot work. The other reasons do not show that, because scanners and health checks cause
+    /// them, too.
     pub fn refusal(self) -> Option<&'static str> {
         Some(match self {
             Self::OldZmtp => "whose ZeroMQ is too old",

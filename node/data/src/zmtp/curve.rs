@@ -1,5 +1,5 @@
-//! CURVE on a connection of the node: `stream` applies the cipher of a handshake, through `opener`
-//! and `sealer`.
+//! CURVE on a connection of the node. `stream` applies the cipher from the handshake: it encrypts
+//! with `sealer`, and decrypts with the `Opener` of `zmesh-handshake`.
 
 pub(crate) mod budget;
 mod sealer;

@@ -11,7 +11,7 @@ use super::curve::stream::Encrypted;
 use super::tls::Records;
 use super::transport::Transport;
 
-/// The methods are those of [`Encrypted`].
+/// The encryption of a connection. Its methods are documented at [`Encrypted`].
 #[derive(Debug)]
 pub(super) enum Encryption {
     /// For clients, and for links with older nodes.
@@ -37,7 +37,7 @@ impl Encryption {
         }
     }
 
-    /// Adds the bytes that the system takes to `sent`.
+    /// Encrypts and writes once, and adds the bytes that the socket has accepted to `sent`.
     pub(super) fn write(
         &mut self,
         out: &mut VecDeque<Bytes>,
@@ -51,7 +51,7 @@ impl Encryption {
         }
     }
 
-    /// A record of TLS is too short to count.
+    /// An incomplete TLS record is so short that it counts as nothing.
     pub(super) fn incomplete(&self) -> (usize, usize) {
         match self {
             Self::Curve(curve) => curve.incomplete(),

@@ -6,14 +6,14 @@ use socket2::Socket;
 use tokio::net::TcpStream;
 use zmesh_core::connection::Acks;
 
-/// How long the remote host has not answered, if the system has tried several times in vain. A live
-/// host answers even if its program does not read.
+/// How long the remote host has been silent, if several retransmissions or probes were not
+/// answered. A live host answers even if its program does not read.
 #[cfg(target_os = "linux")]
 pub(crate) fn silence(stream: &TcpStream) -> Option<Duration> {
     linux::Info::of(stream).ok()?.silence()
 }
 
-/// Other systems are not asked: they find out themselves, if later.
+/// Other systems are not asked. They detect a dead host by themselves, although later.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn silence(_stream: &TcpStream) -> Option<Duration> {
     None
@@ -23,13 +23,14 @@ pub(crate) fn silence(_stream: &TcpStream) -> Option<Duration> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Packets {
     pub(crate) sent: u32,
-    /// Without those that turned out to be needless, as after a late ack of a busy host.
+    /// The resent packets, without those that turned out to be needless, such as after a late ack
+    /// from a busy host.
     pub(crate) resent: u32,
-    /// Data wait in the system, because the line takes no more.
+    /// Whether unsent data waits in the kernel, because the line is saturated.
     pub(crate) has_backlog: bool,
 }
 
-/// Linux tells them since version 4.19.
+/// The packet counts of a connection. Linux reports them since version 4.19.
 #[cfg(target_os = "linux")]
 pub(crate) fn packets(stream: &TcpStream) -> Option<Packets> {
     linux::Info::of(stream).ok()?.packets()
@@ -41,11 +42,11 @@ pub(crate) fn packets(_stream: &TcpStream) -> Option<Packets> {
     None
 }
 
-/// How much the remote host has acked. The program there may not have read it yet. Linux tells this
-/// since version 4.6.
+/// How much the remote host has acked. The program there may not have read it yet. Linux reports
+/// this since version 4.6.
 #[cfg(target_os = "linux")]
 pub(crate) fn acks(stream: &TcpStream) -> Option<Acks> {
-    // After an error the connection has ended, which its next read finds.
+    // An error means that the connection has ended. The next read detects that.
     let ended = Acks {
         is_all: false,
         bytes: 0,
@@ -83,11 +84,11 @@ mod linux {
 
     use super::{Acks, Packets};
 
-    /// Retransmissions, or probes of a closed window, that must have been in vain: one or two get
-    /// lost on a bad network.
+    /// How many retransmissions, or probes of a closed window, must be unanswered before the host
+    /// counts as silent. A bad network can lose one or two.
     const IN_VAIN: u8 = 3;
 
-    // The offsets of the fields, and the end of the last one.
+    // The offsets of the fields in `struct tcp_info`, and the end of the last field that is used.
     const RETRANSMITS: usize = 2;
     const PROBES: usize = 3;
     const UNACKED: usize = 24;

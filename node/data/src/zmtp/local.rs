@@ -16,10 +16,10 @@ use self::unread::{Account, SMALL_BYTES};
 use super::CloseReason;
 use super::frames::{COMMAND, MORE, frame_at};
 
-/// A direction is full with this many bytes. The last chunk may have any size.
+/// A direction is full once it holds this many bytes. The last chunk may exceed that by any amount.
 pub(super) const ROOM: usize = 32 << 10;
 
-/// The end of the session. Its methods mirror those of a socket.
+/// The session's end of the connection. Its methods mirror those of a socket.
 #[derive(Debug)]
 pub struct Local {
     shared: Arc<Shared>,
@@ -35,7 +35,7 @@ pub(crate) struct Closer(Arc<Shared>);
 #[derive(Debug)]
 pub struct Writer(Arc<Shared>);
 
-/// Receives from the session. It is dropped when the socket has everything.
+/// Receives from the session. Its owner drops it once everything is written to the client's socket.
 #[derive(Debug)]
 pub struct Reader {
     shared: Arc<Shared>,
@@ -98,7 +98,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until `look` finds something. Only one task waits for each `news`.
+    /// Waits until `look` returns a value. Only one task may wait on each `news`.
     async fn wait<T>(&self, news: &Notify, mut look: impl FnMut(&mut State) -> Option<T>) -> T {
         loop {
             if let Some(found) = look(&mut self.state()) {
@@ -165,8 +165,8 @@ impl Local {
         Ok(count)
     }
 
-    /// Counts a slice that has left the core's budgets. A short one is copied instead, because it
-    /// would keep a whole read buffer in memory.
+    /// Charges a slice that has left the core's budgets to this connection's account. A short slice
+    /// is copied instead, because it would keep a whole read buffer in memory.
     pub(super) fn adopt(&self, slice: Bytes) -> Bytes {
         match slice.len() {
             ..=SMALL_BYTES => Bytes::copy_from_slice(&slice),
@@ -174,7 +174,7 @@ impl Local {
         }
     }
 
-    /// Takes as many whole slices as fit. Returns their bytes.
+    /// Takes as many whole slices as fit. Returns their total length.
     pub(super) fn write(&self, slices: &mut VecDeque<Bytes>) -> usize {
         let mut state = self.shared.state();
         let mut written = 0;
@@ -197,7 +197,7 @@ impl Local {
         self.shared.reader.notify_one();
     }
 
-    /// Whether everything has gone on to the client's socket.
+    /// Whether everything has been written to the client's socket.
     pub(super) fn is_flushed(&self) -> bool {
         self.shared.state().is_flushed
     }
@@ -209,15 +209,15 @@ impl Local {
 }
 
 impl State {
-    /// A client that has gone takes nothing, because a written task counts as done.
+    /// There is no room once the client has gone, because a task that is written counts as done.
     fn has_room(&self) -> bool {
         self.outbound.bytes < ROOM && !self.outbound.is_ended && !self.inbound.is_ended
     }
 }
 
 impl Closer {
-    /// Ends both directions, and returns the first reason. The client still gets what was written,
-    /// because that counts as delivered.
+    /// Ends both directions, and returns the first reason that was given. The client still gets the
+    /// data that was written, because that data counts as delivered.
     pub(crate) fn close(&self, reason: CloseReason) -> CloseReason {
         let mut state = self.0.state();
         let reason = *state.reason.get_or_insert(reason);
@@ -244,8 +244,8 @@ impl Drop for Closer {
 }
 
 impl Writer {
-    /// Sends frames or a part of one, as soon as there is room. Returns whether the session is
-    /// still there.
+    /// Sends whole frames or a part of a frame, as soon as there is room. Returns whether the
+    /// session is still open.
     pub async fn send(&self, bytes: Bytes) -> bool {
         let look = |state: &mut State| match &mut state.inbound {
             inbound if inbound.is_ended => Some(false),
@@ -266,7 +266,7 @@ impl Writer {
         self.0.wait(&self.0.writer, look).await;
     }
 
-    /// Closes, and says why. The session still reads what was sent.
+    /// Closes the connection with a reason. The session still reads what was sent.
     pub fn close(self, reason: CloseReason) {
         self.0.state().reason.get_or_insert(reason);
     }
@@ -300,7 +300,7 @@ impl Reader {
             }
             let look = |state: &mut State| match &state.outbound {
                 outbound if outbound.bytes > 0 => Some(Ok(())),
-                // Only a stopping node half-closes.
+                // A half-close without a reason can only come from a stopping node.
                 outbound => {
                     (outbound.is_ended).then(|| Err(state.reason.unwrap_or(CloseReason::Leaving)))
                 }

@@ -20,7 +20,8 @@ use super::slices::{WRITE_SLICES, join_short};
 use super::tls::Records;
 use super::transport::Transport;
 
-/// Longer slices are a good part of their read buffer.
+/// Slices below this length are worth copying, to free their read buffer. A longer slice uses a
+/// good part of its buffer anyway.
 const SHORT_BYTES: usize = ARENA_BYTES / 4;
 
 /// An open connection.
@@ -34,18 +35,18 @@ pub(crate) struct Pipe {
     held: Vec<u8>,
     /// Bytes written since the connection was opened.
     written: u64,
-    /// Bytes that the system has taken for them: more if the connection is encrypted.
+    /// The bytes that the kernel has accepted. With encryption, this is more than `written`.
     sent: u64,
     encrypted: Option<Encryption>,
-    /// The last read ended at its limit.
+    /// Whether the last read stopped early, so that the socket must be read again.
     was_cut: bool,
-    /// The socket has not taken all that the last write offered. More in one write gains nothing
-    /// then, and messages should wait in the core, where their queue's policy applies.
+    /// Whether the socket has not accepted all of the last write. Larger writes gain nothing then,
+    /// and messages should wait in the core, where their queue's policy applies.
     is_full: bool,
 }
 
 impl Pipe {
-    /// A connection after its handshake, which gave it a cipher if it is encrypted.
+    /// Wraps a connection after its handshake. `cipher` is set if the connection uses CURVE.
     pub(crate) fn new(
         stream: impl Into<Transport>,
         cipher: Option<Cipher>,
@@ -142,17 +143,17 @@ impl Pipe {
         }
     }
 
-    /// How many packets the system has sent and resent, if it tells.
+    /// How many packets the kernel has sent and resent, if the system reports that.
     pub(crate) fn packets(&self) -> Option<host::Packets> {
         host::packets(self.stream.stream()?.as_tcp()?)
     }
 
-    /// Bytes that the system has taken since the connection was opened.
+    /// The bytes that the kernel has accepted since the connection was opened.
     pub(crate) fn sent(&self) -> u64 {
         self.sent
     }
 
-    /// Unread bytes in the system's buffer, if the system tells.
+    /// The unread bytes in the kernel's buffer, or 0 if the system does not report them.
     pub(crate) fn arrived(&self) -> usize {
         self.stream.arrived()
     }
@@ -162,7 +163,8 @@ impl Pipe {
         self.read_at_most(arena, usize::MAX)
     }
 
-    /// Reads as much as has arrived, up to about so many bytes, if that is a backlog.
+    /// If a backlog has arrived, reads up to about `bytes` of it in one piece. Otherwise, reads
+    /// once as usual.
     pub(crate) fn read_backlog(&mut self, arena: &mut Arena, bytes: usize) -> io::Result<Read> {
         if self.encrypted.is_some() || bytes <= ARENA_BYTES || self.arrived() < ARENA_BYTES / 4 {
             return self.read(arena);
@@ -183,7 +185,8 @@ impl Pipe {
             Ok(count)
         });
 
-        // The next read finds the end of the connection again.
+        // If the connection has ended, do not count it as drained, so that the next read finds the
+        // end again.
         self.was_cut = has_ended;
         read
     }
@@ -226,7 +229,7 @@ impl Pipe {
         drained
     }
 
-    /// The bytes of an incomplete message that have arrived, and how many it has at least.
+    /// How many bytes of an incomplete message have arrived, and its minimum total size.
     pub(crate) fn incomplete(&self) -> (usize, usize) {
         let kept = self.intake.kept();
         let need = self.intake.need();
@@ -235,10 +238,10 @@ impl Pipe {
         (kept + sealed, need.max(kept + sealed_need))
     }
 
-    /// Limits what the system holds before the remote host has acked it.
+    /// Limits how many bytes the kernel holds that the remote host has not acked.
     pub(crate) fn limit_unacked(&self, bytes: usize) {
         if let Some(stream) = self.stream.stream() {
-            // The next write finds a connection that is already broken.
+            // If this fails, the connection is broken, and the next write reports that.
             let _ = stream.socket().set_send_buffer_size(bytes);
         }
     }
@@ -290,7 +293,7 @@ impl Pipe {
             curve.trim();
         }
         if matches!(self.stream, Transport::Local(_)) {
-            // A local connection has adopted them.
+            // A local connection has already copied or charged the slices in `adopt`.
             return;
         }
         let short = self.out.iter_mut().filter(|it| it.len() < SHORT_BYTES);
@@ -307,16 +310,16 @@ impl Pipe {
         self.written
     }
 
-    /// Half-closes the connection. The peer finds its end after all written data.
+    /// Half-closes the connection. The peer sees the end after all written data.
     pub(crate) fn end(&self) {
         self.stream.end();
     }
 
-    /// Holds the last short TCP segment back, so that it carries the end of the connection.
+    /// Holds back the last short TCP segment, so that it also carries the end of the connection.
     pub(crate) fn cork(&self) {
         #[cfg(target_os = "linux")]
         if let Some(stream) = self.stream.stream() {
-            // A Unix socket has no segments.
+            // This fails for a Unix socket, which has no segments.
             let _ = stream.socket().set_tcp_cork(true);
         }
     }
@@ -324,7 +327,7 @@ impl Pipe {
     /// Lets all further writes of the peer fail.
     pub(crate) fn refuse_writes(&self) {
         if let Some(stream) = self.stream.stream() {
-            // The next write finds a connection that is already broken.
+            // If this fails, the connection is broken, and the next write reports that.
             let _ = stream.socket().shutdown(std::net::Shutdown::Read);
         }
     }

@@ -5,14 +5,13 @@ use std::io::IoSlice;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// How many slices one write has at most. `IOV_MAX` is 1024, but more than some dozens gain
-/// nothing.
+/// The most slices in one write. `IOV_MAX` is 1024, but more than a few dozen gain nothing.
 pub(super) const WRITE_SLICES: usize = 64;
 
 /// Copying a slice of up to this length costs less than its share of a system call.
 const JOINED_BYTES: usize = 2 << 10;
 
-/// Joins the short slices at the end, if they would take at least half of a write.
+/// Joins the short slices at the end of the queue, if there are at least half of [`WRITE_SLICES`].
 pub(super) fn join_short(slices: &mut VecDeque<Bytes>) {
     let lengths = slices.iter().rev().map(Bytes::len);
     let short = lengths.take_while(|it| *it <= JOINED_BYTES);
@@ -26,7 +25,7 @@ pub(super) fn join_short(slices: &mut VecDeque<Bytes>) {
     }
 }
 
-/// Calls `write` with the first slices, and removes the bytes that it has taken.
+/// Calls `write` with the first slices, and removes the bytes that were written.
 pub(super) fn write_front(
     slices: &mut VecDeque<Bytes>,
     write: impl FnOnce(&[IoSlice<'_>]) -> std::io::Result<usize>,
@@ -39,7 +38,7 @@ pub(super) fn write_front(
     Ok(take_front(slices, written, |_| {}))
 }
 
-/// Moves at most so many bytes to the end of a buffer. Returns their number.
+/// Moves up to `most` bytes from the front to the end of a buffer. Returns how many were moved.
 pub(crate) fn move_front(slices: &mut VecDeque<Bytes>, most: usize, to: &mut BytesMut) -> usize {
     take_front(slices, most, |bytes| to.extend_from_slice(bytes))
 }

@@ -23,7 +23,7 @@ pub(crate) enum Stream {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
     Tcp(SocketAddr),
-    /// A Unix socket has no address, but the system may tell its process.
+    /// The peer of a Unix socket has no address, but the system may report its process id.
     #[cfg(unix)]
     Ipc(Option<i32>),
 }
@@ -82,7 +82,7 @@ impl Stream {
     }
 }
 
-/// Whether a wait for bytes shows at once that the peer has closed its side. There may still be
+/// Whether the peer has closed its side, judged by polling `readable` once. There may still be
 /// unread data.
 pub(crate) fn has_ended(readable: impl Future<Output = io::Result<Ready>>) -> bool {
     let ready = pin!(readable).poll(&mut Context::from_waker(Waker::noop()));

@@ -11,7 +11,8 @@ use tokio_rustls::rustls::Connection;
 
 use super::slices::write_front;
 
-/// How much is read from the socket, and encrypted for one write. It fits into a processor's cache.
+/// How many bytes are read from the socket at once, or encrypted for one write. This size fits into
+/// a processor's cache.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// The TLS state of a connection.
@@ -41,8 +42,8 @@ impl Records {
         }
     }
 
-    /// Appends decrypted bytes to `buffer`, within its capacity. Calls `read` if it has room for
-    /// more. Returns the number of appended bytes, or 0 at the end of the stream.
+    /// Appends decrypted bytes to `buffer`, within its capacity. Calls `read` if nothing is left to
+    /// decrypt. Returns the number of appended bytes, or 0 at the end of the stream.
     pub(crate) fn read(
         &mut self,
         buffer: &mut BytesMut,
@@ -93,7 +94,7 @@ impl Records {
         Ok(())
     }
 
-    /// Whether received bytes wait. The socket does not become readable for them.
+    /// Whether received bytes may be waiting. The socket does not signal these as readable.
     pub(super) fn has_open(&self) -> bool {
         self.has_open
     }

@@ -31,7 +31,7 @@ pub(crate) enum Transport {
 }
 
 impl Transport {
-    /// The stream for a handshake, which a local connection does not have.
+    /// The stream for a handshake. Fails for a local connection, which has no handshake.
     pub(crate) fn as_io(&mut self) -> io::Result<&mut dyn Io> {
         match self {
             Self::Socket(stream) => Ok(stream),
@@ -76,7 +76,7 @@ impl Transport {
         }
     }
 
-    /// Writes once, and removes what is written. Returns its bytes.
+    /// Writes once, and removes the written bytes from `out`. Returns their number.
     pub(super) fn try_write(&self, out: &mut VecDeque<Bytes>) -> io::Result<usize> {
         match self {
             Self::Local(local) => Ok(local.write(out)),
@@ -84,7 +84,7 @@ impl Transport {
         }
     }
 
-    /// Writes borrowed bytes once, which a local connection cannot take.
+    /// Writes borrowed bytes once. Fails for a local connection, which needs owned slices.
     pub(super) fn try_write_slice(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Socket(stream) => stream.try_write(bytes),
@@ -103,7 +103,7 @@ impl Transport {
     /// Half-closes the connection.
     pub(super) fn end(&self) {
         match self {
-            // The next read finds a connection that is already broken.
+            // If this fails, the connection is broken, and the next read reports that.
             Self::Socket(stream) => drop(stream.socket().shutdown(Shutdown::Write)),
             Self::Local(local) => local.end(),
             Self::WebSocket(bridge) => bridge.end(),
@@ -118,7 +118,7 @@ impl Transport {
         }
     }
 
-    /// Whether the remote host has acked everything, or the system does not tell.
+    /// Whether the remote host has acked everything. Also true if the system does not report acks.
     pub(super) fn is_acked(&self) -> bool {
         let is_acked = |socket: &TcpStream| host::acks(socket).is_none_or(|it| it.is_all);
         match self {
@@ -138,7 +138,7 @@ impl Transport {
         }
     }
 
-    /// The socket, if the bytes of the connection are those on the wire.
+    /// The socket, if the connection's bytes go to it directly, without a translating task.
     pub(crate) fn stream(&self) -> Option<&Stream> {
         match self {
             Self::Socket(stream) => Some(stream),

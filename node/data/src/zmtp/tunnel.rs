@@ -1,5 +1,5 @@
-//! Forwards an unencrypted connection over an encrypted one. ZeroMQ libraries without CURVE need
-//! this, such as the one that zmesh is built with, and HTTP between nodes.
+//! Forwards an unencrypted local connection over an encrypted one. This serves ZeroMQ libraries
+//! without CURVE, such as the one that zmesh is built with, and HTTP between nodes.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,14 +16,15 @@ use super::curve::stream::Encrypted;
 use super::frames::{WIDEST, frame_at, put_header};
 use super::handshake::{HandshakeError, Keys, Pending, Policy, connect_as};
 
-/// Maximum number of waiting bytes in each direction. Above it, the sender is not read.
+/// The most bytes that may wait in each direction. Above this, the tunnel stops reading from the
+/// sending side.
 const MOST_WAITING: usize = 1 << 20;
 
-/// How often to check whether the node has reset a connection that it has half-closed.
+/// How often to check for a reset from the node, after the node has half-closed the connection.
 const RESET_POLL: Duration = Duration::from_millis(50);
 
-/// Closes a connection 5 s after the node's host is gone. Otherwise the local program, which may
-/// only receive, would wait for ever.
+/// TCP keepalive closes the connection 5 s after the node's host is gone. Otherwise, a local
+/// program that only receives would wait for ever.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(2))
     .with_interval(Duration::from_secs(1))
@@ -32,7 +33,8 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 /// The socket type of a connection that carries HTTP. Its frames contain the bytes of the stream.
 pub const HTTP: &str = "HTTP";
 
-/// Both ends of a new connection within this process. The second one can be used without tokio.
+/// Creates a loopback connection within this process, and returns both ends. The second end can be
+/// used without tokio.
 pub fn pair() -> io::Result<(TcpStream, std::net::TcpStream)> {
     let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let own = std::net::TcpStream::connect(listener.local_addr()?)?;
@@ -45,16 +47,16 @@ pub fn pair() -> io::Result<(TcpStream, std::net::TcpStream)> {
     Ok((TcpStream::from_std(own)?, other))
 }
 
-/// Forwards a stream of bytes over a connection after its handshake, until both sides have closed
-/// it.
+/// Forwards a plain byte stream over an encrypted connection that has finished its handshake, until
+/// both sides have closed.
 pub async fn carry_bytes(local: TcpStream, remote: TcpStream, cipher: Cipher) -> io::Result<()> {
     let mut tunnel = Tunnel::new(local, remote, cipher);
     tunnel.is_raw = true;
     tunnel.run().await
 }
 
-/// Accepts a connection of a local program, and forwards it to the node with these keys, until both
-/// sides have closed it. `accepts` checks the program's user name.
+/// Answers the handshake of a local program, and forwards its connection to `node`, encrypted with
+/// `keys`, until both sides have closed. `accepts` checks the program's user name.
 pub async fn carry(
     mut local: TcpStream,
     node: std::net::SocketAddr,
@@ -68,7 +70,8 @@ pub async fn carry(
 
     let mut remote = TcpStream::connect(node).await?;
     remote.set_nodelay(true)?;
-    // Windows Server 2016 cannot set the number of retries. The times are set before it.
+    // Ignore errors. Windows Server 2016 cannot set the number of retries, but the times are set
+    // first, and still apply.
     let _ = SockRef::from(&remote).set_tcp_keepalive(&KEEPALIVE);
     local.set_nodelay(true)?;
 
@@ -84,8 +87,8 @@ pub async fn carry(
     let (program, _) = pending.answer(&mut local, &metadata).await?;
     let mut tunnel = Tunnel::new(local, remote, cipher);
     let carried = tunnel.run().await;
-    // A sender must not take the end for a normal one, because some of its messages are lost. A
-    // receiver could not read its last messages after a reset.
+    // After an error, reset a sender's connection, so that the sender learns that messages are
+    // lost. A receiver gets a normal close, because a reset would discard its last unread messages.
     if carried.is_err() && ["PUB", "PUSH"].contains(&program.socket_type.as_str()) {
         let _ = SockRef::from(&tunnel.local).set_linger(Some(Duration::ZERO));
     }
@@ -102,7 +105,7 @@ struct Tunnel {
     to_remote: VecDeque<Bytes>,
     /// Decrypted frames from the remote side, if `is_raw`.
     frames: BytesMut,
-    /// Number of missing bytes of the frame that is being received, if `is_raw`.
+    /// How many bytes of the current remote frame are still missing, if `is_raw`.
     left: usize,
     to_local: BytesMut,
     /// Whether the local side uses a stream of bytes instead of frames.
@@ -132,7 +135,7 @@ impl Tunnel {
         loop {
             let writes = !self.to_remote.is_empty() || self.encrypted.is_writing();
             if self.local_over && !writes {
-                // Only closes after everything is written, so the node reads all of it.
+                // Half-close only after everything is written, so that the node reads all of it.
                 let _ = SockRef::from(&self.remote).shutdown(Shutdown::Write);
             }
 
@@ -147,7 +150,7 @@ impl Tunnel {
             let reads_local = !self.local_over && waiting < MOST_WAITING;
             let reads_remote = !self.remote_over && self.to_local.len() < MOST_WAITING;
             tokio::select! {
-                // After the end of the stream, only this reports a reset.
+                // After the end of the remote stream, only the socket's error reveals a reset.
                 () = tokio::time::sleep(RESET_POLL), if self.remote_over && !self.local_over => {
                     if let Some(error) = self.remote.take_error()? {
                         return Err(error);
@@ -172,6 +175,7 @@ impl Tunnel {
         if !reads || !ready.is_readable() && !ready.is_read_closed() {
             return Ok(());
         }
+
         self.partial.reserve(64 << 10);
         self.local_over = tried(self.local.try_read_buf(&mut self.partial))? == Some(0);
         if self.is_raw {
@@ -195,7 +199,7 @@ impl Tunnel {
         Ok(())
     }
 
-    /// Makes a frame of the received bytes.
+    /// Wraps the bytes from the local side in a frame.
     fn frame_partial(&mut self) {
         if !self.partial.is_empty() {
             let mut header = Vec::new();
@@ -205,7 +209,7 @@ impl Tunnel {
         }
     }
 
-    /// Extracts the bytes from received frames.
+    /// Strips the headers from the remote side's frames, and queues their bytes for the local side.
     fn unframe(&mut self) {
         while !self.frames.is_empty() {
             if self.left == 0 {
@@ -241,7 +245,7 @@ impl Tunnel {
             to.reserve(64 << 10);
             let read = |incoming: &mut BytesMut| remote.try_read_buf(incoming);
             self.remote_over = tried(encrypted.read(to, read))? == Some(0);
-            // The socket does not become readable for a frame that is already decrypted.
+            // Keep reading, because the socket does not signal frames that are already decrypted.
             if !encrypted.has_open() {
                 break;
             }
@@ -249,7 +253,8 @@ impl Tunnel {
 
         self.unframe();
         if self.remote_over {
-            // The node has ended its side, so its host may go before the program ends the other.
+            // Stop the keepalive probes. The node has closed its side, so its host may go away
+            // before the program closes the other side.
             let _ = SockRef::from(&self.remote).set_keepalive(false);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Reads WebSocket messages (RFC 6455) in pieces, so that a large one needs no buffer here.
+//! Reads WebSocket messages (RFC 6455) in pieces, so that a large message needs no large buffer.
 
 pub mod bridge;
 
@@ -23,9 +23,9 @@ const MAX_CONTROL_BYTES: u64 = 125;
 pub enum Piece {
     /// A part of a binary message.
     Data {
-        /// Empty only if its frame is.
+        /// The data, which is empty only if the whole frame is empty.
         bytes: Bytes,
-        /// How many bytes follow in this message. That is known in its last fragment.
+        /// How many more bytes follow in this message. This is only known in the last fragment.
         left: Option<usize>,
     },
     /// A Ping frame with its data.
@@ -53,9 +53,9 @@ pub struct Incoming<R> {
     limit: usize,
     /// The role of this side. Only a server receives masked frames.
     role: Role,
-    /// The announced bytes of a message whose last fragment has not begun.
+    /// The size so far of a fragmented message, until its last fragment begins.
     fragmented: Option<usize>,
-    /// The unread bytes of the current frame, and the mask from the next of them on.
+    /// How many bytes of the current frame are unread, and the mask, rotated for the next byte.
     left: usize,
     mask: [u8; 4],
 }
@@ -77,7 +77,8 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         }
     }
 
-    /// The next piece. After an error, or if this is cancelled, the connection must end.
+    /// Reads the next piece. After an error, or if the future is cancelled, the connection must
+    /// end.
     pub async fn next(&mut self) -> Result<Piece, End> {
         if self.left == 0 {
             let (header, length) = self.read_header().await?;
@@ -103,7 +104,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
 
     /// Reads until the connection ends.
     pub async fn skip_rest(&mut self) {
-        // An error ends it, too.
+        // An error also means that the connection has ended.
         let _ = tokio::io::copy_buf(&mut self.stream, &mut tokio::io::sink()).await;
     }
 
@@ -154,7 +155,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         Ok(self.unmask(data))
     }
 
-    /// Waits for at least one byte, and returns at most so many.
+    /// Waits for at least one byte, and returns up to `most` bytes.
     async fn arrived(&mut self, most: usize) -> Result<&[u8], End> {
         match self.stream.fill_buf().await {
             Ok([]) | Err(_) => Err(End::Closed),

@@ -1,4 +1,4 @@
-//! Passes data through the records of a link, however the socket and the buffers divide it.
+//! Tests that data passes through a link's TLS records, however sockets and buffers split it.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind::{InvalidData, WouldBlock};
@@ -34,7 +34,7 @@ fn sealed_by(peer: &mut Connection, data: &[u8]) -> Vec<u8> {
     wire
 }
 
-/// Decrypts bytes that arrive `step` at a time, into buffers with this much `room`.
+/// Decrypts `wire`, which arrives `step` bytes at a time, into buffers with `room` free bytes.
 fn receive(own: &mut Records, mut wire: &[u8], step: usize, room: usize) -> io::Result<Vec<u8>> {
     let mut data = Vec::new();
     loop {
@@ -57,7 +57,7 @@ fn receive(own: &mut Records, mut wire: &[u8], step: usize, room: usize) -> io::
     }
 }
 
-/// Sends data through a socket that takes little at a time, and checks that the peer gets it.
+/// Sends data through a socket that accepts only short writes, and checks that the peer gets it.
 fn send(own: &mut Records, peer: &mut Connection, data: &[u8]) {
     let mut out = VecDeque::from_iter(data.chunks(5000).map(Bytes::copy_from_slice));
     let mut written = 0;

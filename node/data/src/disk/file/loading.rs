@@ -17,26 +17,27 @@ pub(in crate::disk) struct Loaded {
     pub(in crate::disk) rows: Rows,
     /// The bytes of the keys and values in the database alone.
     pub(in crate::disk) bytes: u64,
-    /// That of the database alone. A backup has none.
+    /// The stamp of the database alone, without the log's commits. A backup has no stamp.
     pub(in crate::disk) stamp: Option<Stamp>,
     pub(in crate::disk) names_wal: bool,
     pub(in crate::disk) tail: Tail,
 }
 
 impl Loaded {
-    /// The number of commits that `rows` has.
+    /// The number of commits that `rows` includes.
     pub(in crate::disk) fn commits(&self) -> u64 {
         let folded = self.stamp.as_ref().map_or(0, |it| it.commits);
         folded + self.tail.records.len() as u64
     }
 
-    /// Whether the log itself shows that `rows` lacks some of its records.
+    /// Whether the log itself shows that some of its records are missing from `rows`.
     pub(in crate::disk) fn lacks_records(&self) -> bool {
         self.tail.is_absent || self.tail.highest > self.commits()
     }
 }
 
-/// Applies the log in a transaction that is never committed, so that a full disk can be read.
+/// Reads all rows. The log is applied in a transaction that is never committed, so that this also
+/// works on a full disk.
 pub(super) fn load_with_wal(
     database: &Database,
     path: &Path,

@@ -45,7 +45,7 @@ fn a_file_is_whole_after_a_crash_at_each_step_of_its_migration() {
 
 #[test]
 fn damage_in_a_page_with_a_valid_checksum_is_noticed() {
-    // A bit of a body, of a key, and of the format.
+    // Flip one bit: in a body, in a key, and in the format number.
     for (from, to, at) in [
         (key(0), key(0), Some(99)),
         (key(0), key(1), None),
@@ -121,7 +121,7 @@ fn a_batch_beyond_the_cache_reports_progress_and_is_written_in_the_order_of_its_
     }
     file.add(&values).unwrap();
     assert!(progress.parts().borrow().is_some());
-    // In the order of their partitions, these 19 MB take 81 MB.
+    // Written in the order of their partitions, these 19 MB would cause 81 MB of writes.
     let written = progress.take_written();
     assert!(written < 50_000_000, "{written}");
 }

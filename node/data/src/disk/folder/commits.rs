@@ -1,7 +1,8 @@
 //! Commits batches, to the write-ahead log if they are small, and folds that log into the database.
 //!
-//! The database names its log before the first record is written, and stops naming it only in a
-//! commit that has all records. So a database without that name is complete, and has format 2.
+//! The database refers to its log before the first record is written, and drops the reference only
+//! in a commit that includes all records. So a database without the reference is complete, and has
+//! format 2.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -16,24 +17,25 @@ use crate::disk::wal::{self, Wal};
 
 /// The commits that only the write-ahead log has, and the state of that file.
 ///
-/// Invariant: there is a `wal` only while the database is known to name it durably. After any
-/// error, nobody knows that, so the next commit goes to the database and ends the log.
+/// Invariant: `wal` is set only while the database is known to refer to that log durably. Any error
+/// makes this uncertain, so the next commit goes to the database and ends the log.
 #[derive(Debug, Default)]
 pub(super) struct Unfolded {
     records: Vec<Record>,
-    /// When this process wrote the first of them, and the last.
+    /// When this process wrote the first and the last of `records`.
     times: Option<(Instant, Instant)>,
     wal: Option<Wal>,
-    /// Whether the file may exist, or the database may name it.
+    /// Whether the log file may exist, or the database may refer to it.
     is_in_use: bool,
-    /// The file may no longer have the records.
+    /// Whether the log file may have lost the records.
     is_lost: bool,
-    /// The file has records that cannot be applied, so it is set aside instead of removed.
+    /// Whether the log file has records that cannot be applied. Such a file is set aside instead of
+    /// removed.
     is_kept: bool,
 }
 
 impl Unfolded {
-    /// Takes over the log of an earlier process. It gets no further records.
+    /// Takes over the log of an earlier process. No further records are appended to this log.
     pub(super) fn left_over(records: Vec<Record>, is_kept: bool) -> Self {
         Self {
             records,
@@ -53,7 +55,7 @@ impl Unfolded {
 }
 
 impl Folder {
-    /// Writes and syncs rows, all or none. After an error, repeat it.
+    /// Writes and syncs rows atomically. After an error, the caller must repeat the commit.
     pub(in crate::disk) fn commit(&mut self, rows: &Rows) -> Result<(), FileError> {
         let number = self.stamp.commits + 1;
         if !self.append(number, rows)? {
@@ -63,7 +65,7 @@ impl Folder {
         Ok(self.witness(number)?)
     }
 
-    /// Returns whether the log has taken the commit.
+    /// Tries to append a commit to the log. Returns whether that has succeeded.
     fn append(&mut self, number: u64, rows: &Rows) -> Result<bool, FileError> {
         if !wal::can_fold_into(self.file_bytes) {
             self.unfolded.stop_appending();
@@ -82,7 +84,7 @@ impl Folder {
         }
 
         self.progress.note_written(record.size());
-        // A record is worth nothing without its database.
+        // A record is useless without its database, so check that the database is still intact.
         self.with_file(|_| Ok(()))?;
         self.unfolded.records.push(record);
 
@@ -113,7 +115,7 @@ impl Folder {
         if let Some(wal) = &mut self.unfolded.wal {
             wal.rewind();
         } else if std::mem::take(&mut self.unfolded.is_in_use) {
-            // A file that stays does no harm, because the database no longer names it.
+            // A leftover file does no harm, because the database no longer refers to it.
             let _ = match std::mem::take(&mut self.unfolded.is_kept) {
                 true => self.set_wal_aside(),
                 false => fs::remove_file(self.wal_path()),
@@ -122,7 +124,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Sends small commits to a new log from now on. The folder must have none.
+    /// Creates a log, which takes the small commits from now on. The folder must have no log yet.
     pub(in crate::disk) fn open_wal(&mut self) -> Result<(), FileError> {
         let path = self.wal_path();
         let wal = Wal::create(&path).inspect_err(|_| _ = fs::remove_file(&path))?;
@@ -140,14 +142,15 @@ impl Folder {
         self.with_all_room(Self::fold)
     }
 
-    /// Repeats a write that finds the disk full, with the space of the log and of the reserve.
+    /// Runs a write. If the disk is full, releases the log's spare space and the reserve, and tries
+    /// again.
     pub(super) fn with_all_room<T>(
         &mut self,
         mut write: impl FnMut(&mut Self) -> Result<T, FileError>,
     ) -> Result<T, FileError> {
         match write(self) {
             Err(error) if error.is_full() => {
-                // There may be no log. The write reports any other error.
+                // Ignore errors: there may be no log, and the write reports any other problem.
                 let _ = wal::release_room(&self.wal_path());
                 self.borrow(0.0, write)
             }
@@ -174,7 +177,7 @@ impl Folder {
             self.unfolded.is_lost = true;
             self.give_up_wal(&error);
         }
-        // Records also wait for a fold in a log that takes no more.
+        // A log that accepts no more records may still hold some that wait for a fold.
         if !self.unfolded.records.is_empty() && matches!(fs::exists(self.wal_path()), Ok(false)) {
             self.unfolded.is_lost = true;
         }
@@ -193,8 +196,9 @@ impl Folder {
         );
     }
 
-    /// Clears away a log that the database does not name. If it has later commits, its own database
-    /// was moved away, and needs it for a restore. Returns whether that is so.
+    /// Removes a log that the database does not refer to. If the log has later commits, it is set
+    /// aside instead: its own database was moved away, and needs the log for a restore. Returns
+    /// whether the log was set aside.
     pub(super) fn set_foreign_wal_aside(&mut self) -> io::Result<bool> {
         let path = self.wal_path();
         match wal::may_exceed(&path, self.stamp.commits) {

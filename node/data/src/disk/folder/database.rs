@@ -1,4 +1,4 @@
-//! Keeps the database of a running node open and in its place, and knows when that has failed.
+//! Keeps the database of a running node open and at its path, and detects when that has failed.
 
 use std::{fs, io};
 
@@ -28,7 +28,7 @@ impl Folder {
             Ok(result)
         });
         let result = self.note_damage(changed)?;
-        // Writes to a file that was removed still succeed.
+        // Writes to a removed file still succeed, so check that the file is in place.
         self.put_back()?;
         self.file_bytes = fs::metadata(self.path.join(DATA))?.len();
         Ok(result)
@@ -46,12 +46,13 @@ impl Folder {
         self.verify_wal()
     }
 
-    /// Whether the next start would not find what was synced.
+    /// Whether synced data would be missing at the next start.
     pub(in crate::disk) fn is_lost(&self) -> bool {
         self.is_damaged || self.unfolded.is_lost() || matches!(self.is_in_place(), Ok(false))
     }
 
-    /// After an error, it verifies all pages. So a false alarm costs only time.
+    /// Takes the open database. After an error, this opens the file again and verifies all pages,
+    /// so a false alarm costs only time.
     fn take_file(&mut self) -> Result<DataFile, FileError> {
         if let Some(file) = self.file.take() {
             file.verify()?;

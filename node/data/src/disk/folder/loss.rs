@@ -1,7 +1,7 @@
-//! Remembers that the folder has lost commits, or replaces a lost folder, until the mesh has all
-//! data or the loss is accepted.
+//! Remembers that the folder has lost commits, or is the replacement of a lost folder. The record
+//! stays until the mesh has all data again, or the loss is accepted.
 //!
-//! Other nodes may have lost the second copies, and can return much later. If a restart forgot the
+//! Other nodes may have lost the replicas, too, and may return much later. If a restart forgot the
 //! loss, this folder would count as the intact copy.
 
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ const INCOMPLETE: &str = "incomplete";
 const WITH_REPLICAS: &[u8] = b"replicated\n";
 
 impl Folder {
-    /// Notes in `rows` the loss that this start has found, or one that an earlier start has found.
+    /// Records in `rows` any loss that this start (`is_new`) or an earlier start has found.
     pub(super) fn recall_loss(&mut self, is_new: bool, rows: &mut Rows) -> Result<(), FileError> {
         let earlier = match fs::read(self.path.join(INCOMPLETE)) {
             Ok(content) => Some(content),
@@ -41,7 +41,8 @@ impl Folder {
         Ok(())
     }
 
-    /// Stores the mesh's verdict. It can take a report back, if other disks vouch for the data.
+    /// Stores the mesh's verdict on the loss. The mesh can retract a reported loss if other disks
+    /// vouch for the data.
     pub(super) fn note_loss(&mut self, loss: OwnLoss) -> Result<(), FileError> {
         match loss {
             _ if loss == self.loss => return Ok(()),

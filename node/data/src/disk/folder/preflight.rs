@@ -11,8 +11,8 @@ use crate::disk::memory::Limits;
 use crate::disk::overlay::may_be_in_use;
 
 impl Folder {
-    /// Fails as [`Self::open`] would once the folder is free. While a node has it, its database
-    /// changes and cannot be read.
+    /// Returns the error that [`Self::open`] would return once the folder is free. While a node
+    /// uses the folder, the database is not checked, because it changes and cannot be read.
     pub fn check(
         path: &Path,
         cluster: &str,
@@ -50,7 +50,7 @@ impl Folder {
     }
 }
 
-/// Whose folder it is, as far as its small files say.
+/// The node that owns the folder, according to the files `cluster` and `name`.
 fn noted(path: &Path, own: &Stamp) -> Stamp {
     Stamp {
         cluster: name_in(&path.join(CLUSTER)).unwrap_or_else(|| own.cluster.clone()),

@@ -7,7 +7,7 @@ use super::{DATA, FolderError, LOCK};
 use crate::disk::file::{FileError, Loaded, Stamp, is_bad_sector};
 use crate::disk::wal;
 
-/// Fails unless a database is this node's.
+/// Fails unless the database belongs to this node.
 pub(super) fn check_stamp(
     path: &Path,
     own: &Stamp,
@@ -35,7 +35,8 @@ pub(super) fn check_stamp(
 /// Returns how many commits a node must be assumed to have made. Fails if its log is gone, or if
 /// some commits are neither in its files nor in replicas.
 ///
-/// `witnessed` is the number in the lock file, without which the operator accepts a loss.
+/// `witnessed` is the number of commits in the lock file. An operator accepts a loss by removing
+/// that file.
 pub(super) fn check_commits(
     path: &Path,
     loaded: &Loaded,
@@ -43,7 +44,8 @@ pub(super) fn check_commits(
     is_replicated: bool,
 ) -> Result<u64, FolderError> {
     let lock = path.join(LOCK);
-    // Someone has probably moved the folder without it. The replicas may have lost theirs, too.
+    // The folder was probably moved without its log. The nodes with the replicas may have lost
+    // their logs, too.
     if loaded.tail.is_absent {
         let data = path.join(DATA);
         let error = FileError::LacksWal(wal::path_beside(&data));

@@ -1,4 +1,4 @@
-//! Logs that are damaged, gone, overwritten or apart from their database.
+//! Tests logs that are damaged, gone, overwritten or separated from their database.
 
 use zmesh_core::disk::FORMAT;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::disk::file::FileError;
 use crate::disk::memory::Limits;
 
-/// Why a node without replicas refuses these files. The check before a start must agree.
+/// The error with which a node without replicas refuses these files. `Folder::check` must agree.
 fn refusal(files: &Files) -> String {
     let place = folder_with(files);
     let checked = Folder::check(place.path(), "cluster", "node", None);
@@ -22,7 +22,8 @@ fn batches_in(files: &Files) -> u64 {
 #[test]
 fn a_damaged_record_does_not_pass_for_a_torn_one() {
     let older_lock = [1u64, !1].map(u64::to_be_bytes).concat();
-    // The lock file reveals the last record. A later record reveals an earlier one by itself.
+    // The lock file reveals the loss of the last record. The loss of an earlier record shows even
+    // without it, because a later record is intact.
     for (page, lock, missing) in [(3, None, 1), (2, Some(older_lock), 2)] {
         let mut files = crashed();
         files.get_mut(WAL).unwrap()[page * PAGE_BYTES + 40] ^= 1;

@@ -18,7 +18,7 @@ impl Link<'_> {
         self.rest.as_ref().is_none_or(Rest::is_awake)
     }
 
-    /// Does what is due every second.
+    /// Runs every second: fails if the link has been silent too long, and pings it unless it rests.
     pub(super) fn keep_alive(&mut self, peer: Instance, side: Side) -> Result<(), LinkError> {
         self.skip_rest();
         let silence = self.received_at.elapsed();
@@ -32,7 +32,8 @@ impl Link<'_> {
         let Some(rest) = self.rest.as_mut().filter(|_| self.pipe.has_room()) else {
             return Ok(());
         };
-        // Pings measure the losses, and show gossip that a peer behind a lossy path is alive.
+        // Keep pinging a lossy link. Pings measure the losses, and show gossip that the peer is
+        // alive.
         if self.pings.losses().seconds > 0 {
             rest.keep_awake();
         }
@@ -79,7 +80,7 @@ impl Link<'_> {
         taken
     }
 
-    /// The silence of a resting link is no reason to close it.
+    /// Resets the silence timer of a resting link, because such a link is expected to be silent.
     fn skip_rest(&mut self) {
         if self.rest.as_ref().is_some_and(Rest::is_resting) {
             self.received_at = Instant::now();

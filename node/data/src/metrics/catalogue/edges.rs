@@ -1,4 +1,4 @@
-//! Metrics of edges. Each node of a hub reports all of them, without their names.
+//! Metrics of edges. Each node of a hub reports on all edges, without a label for their names.
 
 use crate::metrics::metric::{Metric, counter, gauge};
 

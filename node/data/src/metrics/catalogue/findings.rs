@@ -1,4 +1,4 @@
-//! The metric of findings, and of the states that only findings watch.
+//! Metrics of findings, and of the conditions that only findings watch.
 
 use crate::metrics::metric::{Metric, counter, gauge};
 

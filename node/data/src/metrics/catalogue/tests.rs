@@ -1,4 +1,4 @@
-//! What holds for every metric.
+//! Tests the rules that hold for every metric.
 
 use super::*;
 use std::collections::BTreeSet;

@@ -19,7 +19,7 @@ pub enum EndpointAddress {
     Tcp {
         /// A name or an IP address, without brackets. `*` binds all IPv4 addresses.
         host: String,
-        /// 0 binds a free one.
+        /// The port; 0 binds a free one.
         port: u16,
     },
     /// A Unix socket. On Linux, a path that begins with `@` is in the abstract namespace.
@@ -27,7 +27,7 @@ pub enum EndpointAddress {
 }
 
 impl EndpointAddress {
-    /// Whether it means another program on each host.
+    /// Whether the address is local to the host, and so reaches a different program on each host.
     pub fn is_local(&self) -> bool {
         match self {
             Self::Tcp { host, .. } => {

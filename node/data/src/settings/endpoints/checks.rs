@@ -7,7 +7,8 @@ use super::SocketType::{Pub, Pull, Push, Rep, Req, Router, Sub};
 use super::{Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role};
 use crate::settings::{ConfigError, MAX_RULES, NodeConfig, RuleSubject};
 
-/// The longest topic or prefix. A topic is added to each message, however small that is.
+/// The longest topic or prefix. It is short because the topic is added to even the smallest
+/// message.
 const MAX_TOPIC_BYTES: usize = 255;
 
 pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), ConfigError> {
@@ -36,7 +37,7 @@ pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), Co
 }
 
 impl Endpoint {
-    /// Why the endpoint is not valid on its own, if it is not.
+    /// Why the endpoint is invalid by itself, or `None` if it is valid.
     pub fn problem(&self) -> Option<String> {
         let wrong = self.wrong_address().or_else(|| self.wrong_key());
         let wrong = wrong.or_else(|| self.wrong_security());
@@ -52,7 +53,7 @@ impl Endpoint {
         }
     }
 
-    /// A key that is missing, or has no meaning here.
+    /// Finds a configuration key that is missing, or has no meaning for this endpoint.
     fn wrong_key(&self) -> Option<&'static str> {
         let is = |patterns: [_; 2]| self.pattern().is_some_and(|it| patterns.contains(&it));
         let connects = self.role == Role::Connect;
@@ -191,7 +192,8 @@ impl Endpoint {
         }
     }
 
-    /// A prefix of messages that cross both endpoints, in this mesh and in the program.
+    /// A prefix, as the mesh sees it, of messages that cross both endpoints. The endpoints'
+    /// prefixes must overlap both in the program and in the mesh.
     fn overlap_with<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
         let common = |one: Vec<&'a str>, other: Vec<&'a str>| {
             let mut pairs = one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b)));
@@ -202,7 +204,7 @@ impl Endpoint {
         common(self.mesh_prefixes(), other.mesh_prefixes())
     }
 
-    /// The prefixes of the messages that cross it, as the program sees them.
+    /// The prefixes of the messages that cross the endpoint, as the program sees them.
     pub(crate) fn program_prefixes(&self) -> Vec<&str> {
         match self.prefixes.is_empty() {
             true => vec![""],
@@ -210,7 +212,7 @@ impl Endpoint {
         }
     }
 
-    /// The prefixes of the messages that cross it, as this mesh sees them.
+    /// The prefixes of the messages that cross the endpoint, as this mesh sees them.
     pub(crate) fn mesh_prefixes(&self) -> Vec<&str> {
         let topic = self.topic.as_deref();
         topic.map_or_else(|| self.program_prefixes(), |it| vec![it])

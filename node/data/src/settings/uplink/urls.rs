@@ -36,7 +36,8 @@ pub(crate) struct Server {
 }
 
 impl HubUrl {
-    /// The value of the header `Host`. Some ingresses match no rule if it has the default port.
+    /// The value of the header `Host`. It omits the default port, because some ingresses would
+    /// otherwise match no rule.
     pub(crate) fn host(&self) -> &str {
         let address = &self.server.address;
         let short = address.strip_suffix(&format!(":{WSS_PORT}"));

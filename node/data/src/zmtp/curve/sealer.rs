@@ -1,8 +1,9 @@
 //! Encrypts the frames that a connection sends.
 //!
-//! A frame can only be encrypted as a whole, and each connection needs its own copy. If there is no
-//! room for the copy of a large frame, the connection keeps a part of it, and encrypts the frame
-//! again for the next part. That costs time, but no client waits for another.
+//! A frame can only be encrypted as a whole, and each connection needs its own encrypted copy. If
+//! the budget has no room for the copy of a large frame, the connection keeps only the next part of
+//! the copy, and encrypts the frame again for each further part. That costs time, but no client
+//! waits for another.
 
 use std::collections::VecDeque;
 
@@ -13,7 +14,7 @@ use super::cipher::{Cipher, OVERHEAD_BYTES};
 use crate::zmtp::frames::frame_at;
 use crate::zmtp::slices::{move_front, split_front};
 
-/// Number of bytes that are encrypted for one write. A longer frame is large.
+/// How many bytes are encrypted for one write. A longer frame counts as large.
 const WRITE_BYTES: usize = 128 << 10;
 
 #[derive(Debug)]
@@ -35,7 +36,7 @@ struct LargeFrame {
     flags: u8,
     length: usize,
     body: Vec<Bytes>,
-    /// How many of its last encrypted bytes are neither written nor in `outgoing`.
+    /// How many bytes at the end of the encrypted frame were dropped, and must be encrypted again.
     missing: usize,
     charge: Option<Charge>,
 }
@@ -64,7 +65,7 @@ impl Sealer {
         std::mem::take(&mut self.outgoing_plain)
     }
 
-    /// Encrypts the frames for one write, of those that wait with so many bytes.
+    /// Encrypts enough frames for one write. `waits` is the total size of the waiting frames.
     pub(super) fn seal(&mut self, waits: usize) {
         let plain = &mut self.plain;
         let first = plain.front().and_then(|first| frame_at(first, 0));
@@ -114,15 +115,15 @@ impl Sealer {
         self.charge_or_trim();
     }
 
-    /// Encrypts the large frame again, after the part that was kept is written.
+    /// Encrypts the large frame again, once the part that was kept has been written.
     pub(super) fn seal_rest(&mut self) {
         let Some(large) = &mut self.large else {
             return;
         };
         self.outgoing = BytesMut::with_capacity(large.length + 2 * OVERHEAD_BYTES);
         self.cipher
-            .seal_again(large.flags, large.length, &mut self.outgoing, |it| {
-                large.put(it)
+            .seal_again(large.flags, large.length, &mut self.outgoing, |buffer| {
+                large.put(buffer)
             });
         let written = self.outgoing.len() - std::mem::take(&mut large.missing);
         self.outgoing.advance(written);
@@ -138,7 +139,7 @@ impl Sealer {
         }
     }
 
-    /// Leaves the budget to other connections, because this one does not read.
+    /// Gives up this connection's part of the budget, because its peer is not reading.
     pub(super) fn trim(&mut self) {
         if self
             .large
@@ -150,8 +151,8 @@ impl Sealer {
         }
     }
 
-    /// Drops the copy of the large frame, except for its next bytes. Less than one write precedes
-    /// that frame, so all dropped bytes belong to it.
+    /// Drops the encrypted copy of the large frame, except for the bytes of the next write. The
+    /// frames before it fill less than one write, so all dropped bytes belong to the large frame.
     fn keep_one_write(&mut self) {
         if let Some(large) = &mut self.large {
             let kept = self.outgoing.len().min(WRITE_BYTES);

@@ -17,8 +17,8 @@ use crate::offload::{Lendable, WORTHWHILE_BYTES};
 /// Minimum free space for a read. Smaller reads would need more system calls.
 const READ_BYTES: usize = 64 << 10;
 
-/// Maximum memory that is reserved for bytes of a large frame that have not arrived. Otherwise, a
-/// peer could occupy memory only by announcing frames.
+/// Maximum memory that is reserved for bytes of a large frame that have not arrived. Without a
+/// limit, a peer could occupy memory just by announcing frames.
 const GROWTH_BYTES: usize = 1 << 20;
 
 /// The encrypted buffers of a connection.
@@ -26,18 +26,18 @@ const GROWTH_BYTES: usize = 1 << 20;
 pub(crate) struct Encrypted {
     opener: Lendable<Opener>,
     sealer: Lendable<Sealer>,
-    /// From so many bytes on, another thread takes a batch.
+    /// A batch of at least this many bytes is handled by another thread.
     offloads_from: usize,
     /// Maximum length of a received frame, in bytes.
     most: usize,
-    /// The length of the first frame that the opener had when it was last lent.
+    /// The length of the opener's first frame when the opener was last lent to another thread.
     lent_bytes: usize,
     /// Whether the last read emptied the socket.
     drained: bool,
 }
 
 impl Encrypted {
-    /// Creates buffers that do all work at once.
+    /// Creates buffers that encrypt and decrypt on the calling thread.
     pub(crate) fn new(cipher: Cipher, most: usize) -> Self {
         let (sealing, opening) = cipher.split();
         Self {
@@ -50,8 +50,8 @@ impl Encrypted {
         }
     }
 
-    /// Creates buffers that leave large batches to other threads. The caller must wait for these
-    /// with [`Encrypted::poll_offloaded`].
+    /// Creates buffers that leave large batches to other threads. The caller must wait for those
+    /// batches with [`Encrypted::poll_offloaded`].
     pub(crate) fn offloading(cipher: Cipher, most: usize) -> Self {
         Self {
             offloads_from: WORTHWHILE_BYTES,
@@ -78,8 +78,8 @@ impl Encrypted {
         self.most = most;
     }
 
-    /// Appends decrypted frames to `buffer`, within its capacity. Calls `read` if none is left.
-    /// Returns the number of appended bytes, or 0 at the end of the stream.
+    /// Appends decrypted frames to `buffer`, within its capacity. Calls `read` if no decrypted
+    /// frame is left. Returns the number of appended bytes, or 0 at the end of the stream.
     pub(crate) fn read(
         &mut self,
         buffer: &mut BytesMut,
@@ -127,7 +127,7 @@ impl Encrypted {
         false
     }
 
-    /// The received bytes that wait, and how many must have arrived before they can be passed on.
+    /// How many received bytes are waiting, and how many are needed before they can be passed on.
     pub(crate) fn incomplete(&self) -> (usize, usize) {
         let Some(opener) = self.opener.peek() else {
             return (self.lent_bytes, self.lent_bytes);
@@ -140,7 +140,8 @@ impl Encrypted {
         (waiting, need.max(waiting))
     }
 
-    /// Whether a decrypted frame or an error waits. The socket does not become readable for it.
+    /// Whether a decrypted frame or an error is waiting. The socket does not signal these as
+    /// readable.
     pub(crate) fn has_open(&self) -> bool {
         self.opener.peek().is_some_and(Opener::has_open)
     }
@@ -162,7 +163,7 @@ impl Encrypted {
             | ready(self.sealer.peek().is_none(), Ready::WRITABLE)
     }
 
-    /// Ready when one of these directions can continue. Reading counts only if it is wanted.
+    /// Ready when an offloaded direction can continue. Reading counts only if `read` is set.
     pub(crate) fn poll_offloaded(&mut self, read: bool, context: &mut Context<'_>) -> Poll<Ready> {
         if read && self.opener.poll_return(context).is_ready() {
             return Poll::Ready(Ready::READABLE);
@@ -356,7 +357,7 @@ mod tests {
         let wholes = Vec::from_iter(stalled.iter().map(|it| is_whole(&it.1)));
         assert_eq!(wholes, [true, true, false, false]);
 
-        // The last connection finds no room at all, and the others find some later.
+        // The last connection finds no room in the budget at all. The others find some later.
         for index in [3, 0, 0, 0] {
             let (mut client, mut server, out) = stalled.remove(index);
             server.trim();

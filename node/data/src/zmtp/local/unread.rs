@@ -1,4 +1,4 @@
-//! The budget for all that waits for HTTP and WebSocket clients to read it.
+//! The memory budget for all data that HTTP and WebSocket clients have yet to read.
 //!
 //! Bytes that several clients wait for count once. Beyond the budget, the connection that has read
 //! nothing for the longest time is closed, so no client has to wait for a slower one.
@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::zmtp::intake::ARENA_BYTES;
 
-/// Up to this size, bytes are part of the fixed buffers of a connection.
+/// Data of up to this size counts as part of a connection's fixed buffers, not against the budget.
 pub const SMALL_BYTES: usize = 16 << 10;
 
 /// The accounts of all connections.
@@ -23,11 +23,11 @@ pub struct Unread {
     ledger: Mutex<Ledger>,
 }
 
-/// What one connection holds.
+/// The account of one connection's unread data.
 pub struct Account {
     all: Arc<Unread>,
     id: u64,
-    /// When it last took bytes, or began to hold some, in microseconds.
+    /// When the connection last read bytes, or began to have unread data, in microseconds.
     progress: AtomicU64,
     close: Box<dyn Fn() + Send + Sync>,
 }
@@ -73,7 +73,7 @@ impl Unread {
         self.ledger().bytes
     }
 
-    /// Opens the account of a connection, which this function closes.
+    /// Opens the account of a connection. `close` is called to close that connection.
     pub fn open(self: &Arc<Self>, close: impl Fn() + Send + Sync + 'static) -> Arc<Account> {
         Arc::new(Account {
             all: Arc::clone(self),
@@ -84,7 +84,7 @@ impl Unread {
     }
 
     /// Tries to free half of the budget, by closing connections that have stalled for this long.
-    /// Returns whether it is free.
+    /// Returns whether half of the budget is now free.
     pub fn make_room(&self, stalled: Duration) -> bool {
         let before = self.now().saturating_sub(stalled.as_micros() as u64);
         self.ledger().shrink_to(self.budget / 2, before)
@@ -100,7 +100,7 @@ impl Unread {
 }
 
 impl Account {
-    /// Its socket has taken bytes.
+    /// Records that the connection's socket has accepted bytes.
     pub fn note_progress(&self) {
         self.progress.store(self.all.now(), Relaxed);
     }
@@ -146,7 +146,7 @@ impl Account {
 }
 
 impl Ledger {
-    /// Closes connections whose last progress was before this time, until so many bytes are left.
+    /// Closes connections whose last progress was before `before`, until at most `bytes` are left.
     /// Their items leave the ledger at once, or more connections would be closed than needed.
     fn shrink_to(&mut self, bytes: usize, before: u64) -> bool {
         while self.bytes > bytes {
@@ -195,7 +195,7 @@ impl std::fmt::Debug for Account {
     }
 }
 
-/// Bytes that keep something alive until they are dropped.
+/// Wraps bytes so that they keep `held` alive until they are dropped.
 pub fn holding(bytes: Bytes, held: impl Send + 'static) -> Bytes {
     struct Holding<T>(T, Bytes);
     impl<T> AsRef<[u8]> for Holding<T> {

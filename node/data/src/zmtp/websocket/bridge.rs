@@ -23,14 +23,14 @@ use crate::zmtp::Io;
 /// The subprotocol of such a WebSocket.
 pub const SUBPROTOCOL: &str = "zmesh.uplink";
 
-/// In this header, a hub says why it refuses the upgrade. So an edge can tell the hub's answers
-/// from those of an ingress.
+/// The header in which a hub says why it refuses the upgrade. It lets an edge distinguish the hub's
+/// answers from those of an ingress.
 pub const REFUSAL_HEADER: &str = "zmesh-refusal";
 
 /// The largest WebSocket message. Some proxies buffer whole messages, and refuse large ones.
 const MESSAGE_BYTES: usize = 64 << 10;
 
-/// So many received pieces wait for the session, and so many messages for the socket. Each
+/// How many received pieces may wait for the session, and how many messages for the socket. Each
 /// direction then holds at most 256 KiB.
 const WAITING_PIECES: usize = 16;
 const WAITING_MESSAGES: usize = 4;
@@ -44,7 +44,7 @@ pub struct Bridge {
     /// Only the session locks this. Like a socket, a bridge works through shared references.
     channels: Box<Mutex<Channels>>,
     role: Role,
-    /// The task notices when this is dropped.
+    /// Dropping this sender tells the task that the session has ended.
     _in_use: oneshot::Sender<()>,
 }
 
@@ -213,8 +213,8 @@ fn without_waiting(
     }
 }
 
-/// Reads on after the end of the session, because unread data would reset the connection before
-/// the peer has the session's last bytes.
+/// Passes received data to the session. Keeps reading after the session has ended, because unread
+/// data would reset the connection before the peer has the session's last bytes.
 async fn receive(
     mut incoming: Incoming<ReadHalf<Box<dyn Io>>>,
     pieces: mpsc::Sender<Bytes>,
@@ -231,7 +231,8 @@ async fn receive(
     }
 }
 
-/// Ends with a Close frame, and no half-close of TCP, at which nginx would drop both directions.
+/// Writes the session's messages, and ends with a Close frame. It does not half-close TCP, because
+/// nginx would then drop both directions.
 async fn send(
     mut socket: WriteHalf<Box<dyn Io>>,
     mut frames: mpsc::Receiver<Vec<u8>>,
