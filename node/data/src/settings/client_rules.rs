@@ -45,8 +45,8 @@ impl Security {
         }));
         let single = self.rules.iter().cloned().enumerate();
         copies.extend(single.filter(|it| client_prefix(&it.1).is_none()));
-        // Keep the order of the settings. If several rules cover a topic or queue, its memory
-        // counts against the share of the first rule.
+        // Keep the order of the settings. If several rules list the same prefix, its topics and
+        // queues count against the memory share of the first rule.
         copies.sort_by_key(|it| it.0);
         copies.into_iter().map(|it| widened(it.1)).collect()
     }
