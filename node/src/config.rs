@@ -1,6 +1,6 @@
 //! The settings of a node, for programs that embed one.
 //!
-//! Programs may name every field and variant of these types, so the types get no new ones. A node
+//! Programs may name every field and variant of these types, so adding any would break them. A node
 //! converts a [`Config`] to a [`NodeConfig`], which can grow.
 
 mod endpoints;
@@ -25,34 +25,35 @@ pub use crate::settings::{
 /// The settings of version 0.1. [`Config::named`] gives the defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Name of this node, unique in its cluster, 1 to 64 bytes; its identity across restarts.
+    /// The node's identity across restarts. The name is unique in its cluster, and has 1 to 64
+    /// bytes.
     pub name: String,
-    /// Nodes of different clusters refuse each other. 1 to 64 bytes.
+    /// The name of the cluster, 1 to 64 bytes. Nodes of different clusters refuse each other.
     pub cluster: String,
     /// The address that the three listeners bind to. The default is loopback, so that a new node
     /// cannot be reached from other hosts.
     pub bind: IpAddr,
-    /// Port of the client address (ZMTP and HTTP). 0 takes a free one.
+    /// Port of the client address (ZMTP and HTTP). 0 picks a free port.
     pub port: u16,
-    /// Port of the gossip socket; `port + 1` if unset (a free one if `port` is 0).
+    /// Port of the gossip socket; `port + 1` if unset, or a free port if `port` is 0.
     pub gossip_port: Option<u16>,
-    /// Port for links from other nodes; `port + 2` if unset (a free one if `port` is 0).
+    /// Port for links from other nodes; `port + 2` if unset, or a free port if `port` is 0.
     pub link_port: Option<u16>,
     /// The host that other nodes connect to; the bound address if unset.
     pub advertise: Option<String>,
-    /// The ports for clients, gossip and links that others connect to, if a port mapping leads from
-    /// them to the bound ones.
+    /// The client, gossip and link ports that others connect to, if a port mapping makes them
+    /// differ from the bound ports.
     pub advertise_ports: Option<[u16; 3]>,
-    /// Further names of this node, besides `name` and `advertise`. Web pages under any other name
-    /// may only read, and only with the password.
+    /// Further host names of this node, besides `name` and `advertise`. Web pages that use any
+    /// other name may only read, and only with the password.
     pub http_hosts: Vec<String>,
     /// Gossip addresses `host:port` of nodes to join through. The node keeps trying them.
     pub seeds: Vec<String>,
     /// How long the node waits for its seeds before it starts alone. A node that is alone serves
     /// clients, but their messages do not reach the mesh.
     pub join_timeout: Duration,
-    /// The weight on the ring: the share of the topics relative to other members, 0 to 16. With
-    /// 0, the node is neither owner nor replica while another one can be.
+    /// The weight on the ring, 0 to 16: this node's share of the topics relative to other members.
+    /// With 0, the node becomes owner or replica only if no other node can.
     pub weight: u8,
     /// A label for nodes that can fail together. Replicas go to another zone.
     pub zone: String,
@@ -72,7 +73,8 @@ pub struct Config {
     pub service_rules: Vec<ServiceRule>,
     /// Rules for single work queues.
     pub work_queue_rules: Vec<WorkQueueRule>,
-    /// Further addresses that the node binds or connects to, for programs that know nothing of it.
+    /// Further addresses that the node binds or connects to, for programs that know nothing of
+    /// zmesh.
     pub endpoints: Vec<Endpoint>,
     /// Who may connect, and with which keys.
     pub security: Security,
@@ -117,7 +119,7 @@ impl Config {
         }
     }
 
-    /// Checks the values that the types allow but a node does not.
+    /// Rejects values that fit their types, but are not valid for a node.
     pub fn check(&self) -> Result<(), ConfigError> {
         NodeConfig::from(self.clone()).check()
     }
@@ -131,8 +133,8 @@ impl Config {
         self.queue = fitted.queue;
     }
 
-    /// Whether an endpoint names this rule, which then has an effect without any key. The rule for
-    /// all clients does not count, because it also restricts the client port.
+    /// Whether an endpoint names this rule, so that the rule has an effect even without keys. The
+    /// rule for all clients does not count, because it also restricts the client port.
     pub fn is_endpoint_rule(&self, rule: &ClientRule) -> bool {
         NodeConfig::from(self.clone()).is_endpoint_rule(&rule.clone().into())
     }
@@ -186,7 +188,7 @@ mod tests {
         assert_eq!(NodeConfig::from(released), current);
     }
 
-    /// Otherwise a mesh reports differing settings while it is upgraded.
+    /// If the digest changed, a mesh would report differing settings during an upgrade.
     #[test]
     fn released_settings_keep_their_digest() {
         let config = Config {

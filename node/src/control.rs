@@ -52,7 +52,7 @@ pub(crate) struct Shared {
     pub(crate) events: Events,
     /// A hash of the settings that should be equal on all nodes.
     pub(crate) config_hash: AtomicU64,
-    /// Why the last reload was refused, if it was.
+    /// Why the last reload was refused, or `None` if it was not refused.
     pub(crate) refused_reload: Mutex<Option<String>>,
     pub(crate) configured: Mutex<Configured>,
     pub(crate) rules: Mutex<AppliedRules>,
@@ -61,7 +61,7 @@ pub(crate) struct Shared {
     pub(crate) web: Web,
     /// Locked while an answer to `/metrics` is built.
     pub(crate) link_totals: Mutex<LinkTotals>,
-    /// Further names of this node, under which web pages may use it.
+    /// Further host names under which web pages may use this node.
     pub(crate) http_hosts: Mutex<Vec<String>>,
     /// Decides who may connect. Changes when the settings are reloaded.
     pub(crate) guard: watch::Sender<Arc<Guard>>,

@@ -1,4 +1,5 @@
-//! Starts the drain of a node, limits its time, and reports its result. The core takes its steps.
+//! Starts the drain of a node, limits its time, and reports its result. The core runs the steps of
+//! the drain.
 
 mod account;
 mod verdict;
@@ -21,7 +22,7 @@ use crate::report::current as report;
 /// How often the log reports what a drain waits for.
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
-/// A program that follows a drain asks again within this time.
+/// A follower (a program that polls the drain's progress) asks again within this time.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Asks a node to stop.
@@ -47,7 +48,7 @@ impl StopHandle {
 /// The progress of a drain.
 #[derive(Clone, Debug, Default)]
 struct Progress {
-    /// When it began, and how many messages had been dropped by then.
+    /// When the drain began, and how many messages had been dropped by then.
     begun: Option<(Instant, [u64; DropReason::ALL.len()])>,
     /// The final report.
     outcome: Option<Arc<report::Drain>>,
@@ -55,8 +56,8 @@ struct Progress {
     over: bool,
     /// Number of requests that wait for the final report.
     held: usize,
-    /// How many followers got an interim report and have not asked again, and when the last one got
-    /// it.
+    /// How many followers got an interim report and have not asked again, and when the last such
+    /// report was sent.
     following: usize,
     reported_at: Option<Instant>,
 }
@@ -117,8 +118,8 @@ impl Drain {
         self.stop.stop();
     }
 
-    /// The node is about to exit. Waits until programs that follow the drain have asked once more,
-    /// so that they get the final report.
+    /// Called when the node is about to exit. Waits until the followers have asked once more, so
+    /// that they get the final report.
     pub(crate) async fn end(&self) {
         let reported_at = self.progress.borrow().reported_at;
         let patience = reported_at.map(|at| ASK_AGAIN.saturating_sub(at.elapsed()));
@@ -135,7 +136,7 @@ impl Drain {
 
     async fn until(&self, holds: impl FnMut(&Progress) -> bool) {
         let mut progress = self.progress.subscribe();
-        // It cannot fail: the sender is this value's own.
+        // This cannot fail, because `self` owns the sender.
         let _ = progress.wait_for(holds).await;
     }
 
@@ -171,7 +172,7 @@ impl Drain {
     }
 
     /// Keeps the client port open for a follower's next request. After the final report, a follower
-    /// takes the closing of that port for the node's exit.
+    /// treats the closing of that port as the node's exit.
     async fn open_port(&self) {
         if let Some(mut port) = self.data.ask(|driver| driver.expect_follower(true)).await {
             // The data thread logs why it cannot listen.
@@ -215,7 +216,8 @@ impl Drain {
         self.conclude(in_time.is_ok()).await
     }
 
-    /// Reports the result of a drain, which has taken all its steps if it `is_complete`.
+    /// Reports the result of a drain. `is_complete` means that the drain has finished all its
+    /// steps.
     async fn conclude(&self, is_complete: bool) -> Result<(), String> {
         let unread = self.data.ask(Unread::of).await.unwrap_or_default();
         let is_disk_lost = self.data.ask(Driver::update_disk_loss).await == Some(true);

@@ -1,8 +1,8 @@
 //! The one definition of health: the catalogue of findings, and the rules that raise them.
 //!
-//! A node computes its own findings (`of_node`) and exports them as a metric. Any node or tool
-//! unites them, and adds those that need several nodes ([`of_mesh`]) or two snapshots
-//! ([`between`]).
+//! A node computes its own findings (`of_node`) and exports them as a metric. Any node or tool can
+//! merge the findings of all nodes, and add those that need several nodes ([`of_mesh`]) or two
+//! snapshots ([`between`]).
 
 pub mod catalogue;
 mod changes;

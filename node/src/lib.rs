@@ -35,8 +35,8 @@
 //! # Later versions
 //!
 //! A program that uses only documented items keeps compiling. Structs and enums get new fields and
-//! variants only if they are `non_exhaustive`. So new settings appear in [`NodeConfig`], which
-//! [`Node::start`] and [`ReloadHandle::apply`] take.
+//! variants only if they are `non_exhaustive`. New settings therefore appear in [`NodeConfig`],
+//! which [`Node::start`] and [`ReloadHandle::apply`] take.
 //!
 //! # Reading the code
 //!
@@ -44,7 +44,7 @@
 //! carry messages, and all decisions are in `zmesh-core`. Begin at [`Node::start`]. ARCHITECTURE.md
 //! shows the threads, and which of them communicate.
 
-// Writing to a pipe that nobody reads would block. The log drops lines instead.
+// Printing to a pipe that nobody reads would block. The log drops lines instead.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
 pub mod config;

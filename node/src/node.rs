@@ -58,7 +58,7 @@ pub enum StartError {
     /// A listener could not be bound.
     #[error("cannot listen for {what} on {address}: {error}; {remedy}")]
     Bind {
-        /// Clients, gossip, links, or the REP sockets of a service.
+        /// What the listener is for: clients, gossip, links, or the REP sockets of a service.
         what: String,
         /// The address.
         address: SocketAddr,
@@ -86,7 +86,7 @@ pub enum StartError {
 #[error("{0}")]
 pub struct Fatal(String);
 
-/// A running node. It keeps running if this is dropped; see [`Node::stop_handle`].
+/// A running node. Dropping this value does not stop the node; see [`Node::stop_handle`].
 pub struct Node {
     name: String,
     addresses: Addresses,
@@ -183,8 +183,8 @@ impl Node {
         &self.name
     }
 
-    /// The advertised `host:port` for clients and HTTP. Like the other addresses, it is that of
-    /// the start, or of the first return from [`Self::wait_ready`].
+    /// The advertised `host:port` for clients and HTTP. Like the other addresses, it is fixed at
+    /// the start, and updated once when [`Self::wait_ready`] first returns.
     pub fn client(&self) -> &str {
         self.addresses.client()
     }
@@ -204,7 +204,7 @@ impl Node {
         self.addresses.link()
     }
 
-    /// Waits until the node accepts messages. Returns `false` if it was stopped before.
+    /// Waits until the node accepts messages. Returns `false` if the node is stopped first.
     pub fn wait_ready(&self) -> Result<bool, Fatal> {
         let is_ready = self.status.wait(|status| match &status.ended {
             Some(Err(fatal)) => Some(Err(fatal.clone())),
@@ -216,7 +216,7 @@ impl Node {
         is_ready
     }
 
-    /// Waits until the node drains, and gives the longest time that this may take; `None` if the
+    /// Waits until the node starts to drain, and returns the drain's timeout. Returns `None` if the
     /// node has ended.
     pub fn wait_draining(&self) -> Option<Duration> {
         self.status.wait(|status| match status.ended {
@@ -225,7 +225,8 @@ impl Node {
         })
     }
 
-    /// Passes on the progress of a drain in words, every few seconds, until the node has ended.
+    /// Calls `show` with a description of the drain's progress every few seconds, until the node
+    /// has ended.
     pub fn follow_drain(&self, mut show: impl FnMut(&str)) {
         let mut shown = String::new();
         while let Some(next) = self.status.wait(|status| match status.ended {
@@ -242,7 +243,7 @@ impl Node {
         self.stop.clone()
     }
 
-    /// A handle that can change its settings.
+    /// A handle that can change the node's settings.
     pub fn reload_handle(&self) -> ReloadHandle {
         self.reload.clone()
     }

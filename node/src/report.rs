@@ -1,7 +1,8 @@
 //! The JSON types of the HTTP API. Answers get new fields, but none is renamed or removed, because
 //! scripts rely on them.
 //!
-//! Only the types that are `non_exhaustive` get the new fields, too. The others ignore them.
+//! Among the Rust types, only those that are `non_exhaustive` gain the new fields. The other types
+//! ignore them.
 
 mod backups;
 mod clients;
@@ -118,7 +119,7 @@ pub struct Owner {
     pub partition: u16,
     /// Name of the owner.
     pub owner: String,
-    /// Names of the members that follow it, nearest first.
+    /// Names of the owner's successors on the ring, nearest first.
     pub successors: Vec<String>,
 }
 
@@ -170,7 +171,7 @@ pub struct Node {
     pub closed_connections: BTreeMap<String, u64>,
     /// Bytes received from publishers that some interested node has not acked yet.
     pub undone_bytes: u64,
-    /// Its seeds, if none of them has ever let it in.
+    /// The node's seeds, if none of them has ever let it join.
     #[serde(default)]
     pub silent_seeds: Vec<String>,
 }
@@ -204,24 +205,23 @@ pub struct Connection {
     pub protocol: String,
     /// Seconds since it connected.
     pub age_seconds: f64,
-    /// Its name, if the node knows its key from the folder of clients, or its token names it.
+    /// The client's name, from its key file in the clients folder or from its token.
     #[serde(default)]
     pub client: Option<String>,
     /// Whether the connection is encrypted.
     #[serde(default)]
     pub encrypted: bool,
-    /// Number of requests that were refused for lack of a permission, by the missing permission.
+    /// How many requests were denied, by the missing permission.
     #[serde(default)]
     pub denied: BTreeMap<String, u64>,
-    /// The first 5 distinct topics, services or queues that were refused, by the missing
-    /// permission.
+    /// The first 5 distinct topics, services or queues that were denied, by the missing permission.
     #[serde(default)]
     pub denied_names: BTreeMap<String, Vec<String>>,
     /// The name under which it is connected to several nodes (`$zmesh.client.NAME`).
     #[serde(default)]
     pub name: Option<String>,
-    /// With a name: whether this node delivers its messages. Otherwise another node does, and this
-    /// one stands by.
+    /// For a named subscriber: whether this node delivers its messages. If not, another node
+    /// delivers, and this node stands by.
     #[serde(default)]
     pub delivers: bool,
     /// Subscriptions it holds.
@@ -232,13 +232,13 @@ pub struct Connection {
     pub delivered_messages: u64,
     /// Messages dropped because its queue was full.
     pub dropped_messages: u64,
-    /// Bytes of those.
+    /// Bytes of the dropped messages.
     #[serde(default)]
     pub dropped_bytes: u64,
-    /// Those messages by reason.
+    /// The dropped messages by reason.
     #[serde(default)]
     pub dropped_by_reason: BTreeMap<String, u64>,
-    /// Seconds since the last of them.
+    /// Seconds since the last drop.
     #[serde(default)]
     pub seconds_since_drop: Option<f64>,
     /// Messages that wait for it.
@@ -249,14 +249,14 @@ pub struct Connection {
     pub queue_policy: String,
     /// Seconds since its queue became full; unset if no part of it is full.
     pub full_for_seconds: Option<f64>,
-    /// The parts of its queue: first the one for topics without a rule, then one for each queue
-    /// rule that applied so far.
+    /// The parts of the client's queue: first the part for topics without a rule, then a part for
+    /// each queue rule that has applied so far.
     #[serde(default)]
     pub queue: Vec<QueuePart>,
     /// Messages in the node's write buffer for its socket.
     #[serde(default)]
     pub unwritten_messages: u64,
-    /// Bytes of those.
+    /// Bytes of the messages in the write buffer.
     #[serde(default)]
     pub unwritten_bytes: u64,
     /// Bytes of its published messages that some interested node has not acked yet.
@@ -268,23 +268,23 @@ pub struct Connection {
 /// The part of a subscriber's queue that belongs to one rule.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct QueuePart {
-    /// Prefix of the rule; empty for topics without one.
+    /// The rule's prefix; empty for topics without a rule.
     pub prefix: String,
-    /// What happens when it is full.
+    /// What happens when this part is full.
     pub policy: String,
-    /// When it is full, in bytes.
+    /// The size at which this part is full, in bytes.
     pub limit_bytes: u64,
     /// Messages that wait.
     pub messages: u64,
     /// Bytes that wait.
     pub bytes: u64,
-    /// Messages dropped because it was full.
+    /// Messages dropped because this part was full.
     pub dropped_messages: u64,
-    /// Bytes of those.
+    /// Bytes of the dropped messages.
     pub dropped_bytes: u64,
-    /// Seconds since the last of them.
+    /// Seconds since the last drop.
     pub seconds_since_drop: Option<f64>,
-    /// Seconds since it became full, while it is.
+    /// Seconds since this part became full; unset if it is not full.
     pub full_for_seconds: Option<f64>,
 }
 
@@ -296,11 +296,11 @@ pub struct Drain {
     /// `joining`, `ready`, `leaving`; at the end `drained`, or `cut_short` if the time ran out and
     /// something was left.
     pub state: String,
-    /// What it waits for while it is leaving, in words.
+    /// A description of what the leaving node waits for.
     pub waits_for: String,
     /// Seconds since the drain began.
     pub seconds: f64,
-    /// Seconds that it may take (`drain-timeout`).
+    /// Seconds that the drain may take (`drain-timeout`).
     pub timeout_seconds: f64,
     /// Messages dropped since the drain began, by reason.
     pub dropped_messages: BTreeMap<String, u64>,
@@ -319,21 +319,21 @@ pub struct Drain {
     /// Topics whose last values no other node has yet.
     #[serde(default)]
     pub topics: u64,
-    /// Whether its disk has yet to sync changes.
+    /// Whether the node's disk has yet to sync changes.
     #[serde(default)]
     pub unsynced: bool,
-    /// The nodes that it waits for.
+    /// The nodes that the drain waits for.
     pub nodes: Vec<DrainNode>,
-    /// The clients that it waits for; at most 100, those with the most bytes.
+    /// The clients that the drain waits for; at most the 100 with the most bytes.
     pub clients: Vec<DrainClient>,
 }
 
-/// A node that a draining node waits for, which can be itself.
+/// A node that a drain waits for. This can be the draining node itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DrainNode {
     /// Its name.
     pub name: String,
-    /// Messages that it has to match and has not reported as done.
+    /// Messages that this node must match against subscriptions, and has not reported as done.
     pub undone: Amount,
     /// Messages for its clients that it has not acked.
     pub unacked: Amount,
@@ -364,9 +364,10 @@ pub struct Link {
     pub peer: String,
     /// `up` or `down`.
     pub state: String,
-    /// Clients' messages sent over it since start: published messages, requests, replies and tasks.
+    /// Client messages sent over the link since start: published messages, requests, replies and
+    /// tasks.
     pub messages: u64,
-    /// Bytes of those, including messages between the nodes about requests and tasks.
+    /// Bytes of these messages, plus the nodes' own messages about requests and tasks.
     pub bytes: u64,
     /// Bytes that wait to be sent.
     pub pending_bytes: u64,
@@ -393,6 +394,6 @@ pub struct Subscription {
     pub prefix: String,
     /// Number of connections that subscribe to it.
     pub connections: u32,
-    /// Whether every member has acked it.
+    /// Whether every member has acked the subscription.
     pub ready: bool,
 }

@@ -13,13 +13,14 @@ const MAX_KEY_BYTES: usize = 255;
 pub struct PublishOptions(Identity);
 
 impl PublishOptions {
-    /// Within 120 s, a client of the same name publishes each id on this topic only once.
+    /// Sets an id for deduplication. Within 120 s, clients of the same name publish each id on this
+    /// topic only once.
     pub fn id(self, id: impl AsRef<[u8]>) -> Self {
         Self(Identity::Id(id.as_ref().to_vec()))
     }
 
-    /// Like [`Self::id`], but for all programs, and for HTTP's `Idempotency-Key`. It has 1 to 255
-    /// bytes, and replaces an id.
+    /// Like [`Self::id`], but deduplicates across all programs and HTTP's `Idempotency-Key`. The
+    /// key has 1 to 255 bytes, and replaces an id.
     pub fn idempotency_key(self, key: impl AsRef<[u8]>) -> Self {
         Self(Identity::Key(key.as_ref().to_vec()))
     }
@@ -34,27 +35,28 @@ pub struct PushOptions {
 }
 
 impl PushOptions {
-    /// Within 120 s, a client of the same name adds no second task with this id to the queue.
+    /// Sets an id for deduplication. Within 120 s, clients of the same name add only one task with
+    /// this id to the queue.
     pub fn id(mut self, id: impl AsRef<[u8]>) -> Self {
         self.identity = Identity::Id(id.as_ref().to_vec());
         self
     }
 
-    /// Like [`Self::id`], but for all programs, and for HTTP's `Idempotency-Key`. It has 1 to 255
-    /// bytes, and replaces an id.
+    /// Like [`Self::id`], but deduplicates across all programs and HTTP's `Idempotency-Key`. The
+    /// key has 1 to 255 bytes, and replaces an id.
     pub fn idempotency_key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.identity = Identity::Key(key.as_ref().to_vec());
         self
     }
 
-    /// No worker gets the task for this time, at most 366 days.
+    /// Delays the task by this time, at most 366 days. No worker gets the task earlier.
     pub fn after(mut self, delay: Duration) -> Self {
         self.after = Some(delay);
         self
     }
 }
 
-/// What nodes recognize a message by.
+/// The identity by which nodes deduplicate a message.
 #[derive(Clone, Debug, Default)]
 enum Identity {
     #[default]
@@ -122,8 +124,8 @@ impl Client {
         self.send_acked(question).await.map(drop)
     }
 
-    /// Like [`Self::push_with`], but returns the id of the task, for [`Self::cancel`]. There is
-    /// none if the task moves from an edge to its hub, or if the queue's owner is of 0.2.0.
+    /// Like [`Self::push_with`], but returns the id of the task, for [`Self::cancel`]. Returns
+    /// `None` if the task moves from an edge to its hub, or if the queue's owner runs 0.2.0.
     pub async fn push_tracked(
         &self,
         queue: impl AsRef<[u8]>,
@@ -148,7 +150,7 @@ impl Client {
         self.named(command, of, name, (name, rest))
     }
 
-    /// A message for a topic or queue, with these frames after its id.
+    /// Builds a command for the topic or queue `name`. The `frames` follow the message id.
     fn named(&self, command: &str, of: &Identity, name: &[u8], frames: impl Body) -> Question {
         // All kinds of pushes share their ids.
         let kind = command.split_once('-').map_or(command, |it| it.0);
@@ -156,7 +158,8 @@ impl Client {
             Identity::Id(id) if self.has_plain_ids => {
                 return Question::with_plain_id(command, id, frames);
             }
-            // An answer names only the id, so the same id must differ between topics and queues.
+            // An answer contains only the id. So the name is hashed into the id, which keeps equal
+            // ids of different topics and queues apart.
             Identity::Id(id) => digest(&[kind.as_bytes(), name, id]),
             _ => self.session.new_id(),
         };

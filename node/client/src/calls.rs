@@ -13,7 +13,7 @@ use crate::{Body, Client, Error, Frames, Result};
 /// The errors after which an idempotent request is repeated.
 const RETRIED: &[ErrorKind] = &[Busy, Timeout, NodeLost, NoWorker, WorkerLost];
 
-/// The time for the node's own `timeout` to arrive after a deadline.
+/// How much longer than the deadline a call waits, so that the node's `timeout` error can arrive.
 const MARGIN: Duration = Duration::from_secs(2);
 
 /// Options of [`Client::call_with`].
@@ -25,8 +25,8 @@ pub struct CallOptions {
 }
 
 impl CallOptions {
-    /// Replaces the deadline of the service, from 10 ms up to the `max-deadline` of its rule. If
-    /// the timeout of the client is shorter, the call still waits this long.
+    /// Overrides the service's deadline, from 10 ms up to the `max-deadline` of its rule. The call
+    /// waits this long even if the client's timeout is shorter.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
         self
@@ -40,8 +40,8 @@ impl CallOptions {
 }
 
 impl Client {
-    /// Sends a request, which is executed at most once, and returns the reply. No worker begins it
-    /// after the timeout, or after this future is dropped.
+    /// Sends a request, which is executed at most once, and returns the reply. No worker starts the
+    /// request after the timeout, or after this future is dropped.
     pub async fn call(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Frames> {
         // Without the loop of `ask`, the future is much smaller, and the request needs no clone.
         let link = self.session.lane(Lane::Calls);
@@ -51,7 +51,7 @@ impl Client {
     }
 
     /// Like [`Self::call`], but repeats the request after a lost node or worker, `no_worker`,
-    /// `busy` and `timeout`. So it must be idempotent.
+    /// `busy` and `timeout`. The request must therefore be idempotent.
     pub async fn call_with_retry(
         &self,
         service: impl AsRef<[u8]>,
@@ -83,7 +83,7 @@ impl Client {
         Ok(asking.await.map_err(Error::with_request_id)?.skip(2))
     }
 
-    /// Asks every worker of a service.
+    /// Sends a request to every worker of a service.
     pub fn call_all(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Replies> {
         let question = Question::request_to_all(("$zmesh.request-all", "", service.as_ref(), body));
         let answers = Answers::to(question, self.session.lane(Lane::Calls))?;
@@ -93,7 +93,7 @@ impl Client {
         })
     }
 
-    /// In this form, an error has the id that the mesh has given the request.
+    /// Builds a request in the form whose errors carry the id that the mesh has assigned to it.
     fn request(&self, service: &[u8], body: impl Body) -> Result<Question> {
         check_name(service)?;
         Ok(Question::request(("", service, body)).within(self.timeout))
@@ -116,7 +116,8 @@ impl Replies {
         poll_fn(|context| self.poll_reply(context)).await
     }
 
-    /// After the last item: how many workers were asked, unless the call has failed as a whole.
+    /// How many workers were asked. `None` before the end of the replies, and if the call has
+    /// failed as a whole.
     pub fn asked(&self) -> Option<u64> {
         self.asked
     }

@@ -1,4 +1,4 @@
-//! The client, and its life from the first connection to the last.
+//! The client, and the session that its clones share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -13,8 +13,8 @@ use crate::requests::Requests;
 use crate::sender::Unacked;
 use crate::{ErrorKind, Options, Result, Status};
 
-/// A node accepts 100 gets of a client, and 1000 in all. A get of one topic takes one of these
-/// turns, and a get of a prefix takes two.
+/// The permits for concurrent gets. A node accepts 100 gets per client, and 1000 in total. A get of
+/// one topic takes one permit, and a get of a prefix takes two.
 const GET_TURNS: usize = 64;
 
 /// A client of the mesh, which fails over between its nodes. Clones share their connections.
@@ -29,7 +29,8 @@ pub struct Client {
     pub(crate) cancels_at_deadline: bool,
 }
 
-/// Each kind of operation has its own connection, so that a large or throttled one delays no other.
+/// Each kind of operation has its own connection, so that a large or throttled operation does not
+/// delay the other kinds.
 #[derive(Clone, Copy)]
 pub(crate) enum Lane {
     Calls,
@@ -65,8 +66,8 @@ impl Session {
         self.lanes[lane as usize].get()
     }
 
-    /// Opens the connections that a job may need, unless there is another node for them. A leaving
-    /// node accepts no new ones, and would wait for a job that waits for it.
+    /// Opens the connections that a job may need, if the client has only one address. A leaving
+    /// node accepts no new connections, so the job and the node would wait for each other.
     pub(crate) fn prepare_for_jobs(&self) {
         if self.nodes.has_one_address() {
             for lane in [Lane::Calls, Lane::Acks, Lane::Gets] {
@@ -113,7 +114,7 @@ impl Client {
         }
     }
 
-    /// A clone with another [timeout](Options::timeout). It cannot extend a service's deadline.
+    /// A clone with another [timeout](Options::timeout), which cannot extend a service's deadline.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
@@ -142,7 +143,8 @@ impl Client {
         }
     }
 
-    /// Sends ids unchanged, as the commands of all releases do. It suits only one topic or queue.
+    /// Sends ids unchanged, as the command-line tools of all releases do. Use such a client for
+    /// only one topic or queue.
     #[doc(hidden)]
     #[must_use]
     pub fn with_plain_ids(mut self) -> Self {
@@ -160,7 +162,7 @@ impl Client {
         self.session.lane(Lane::Calls).connected(self.timeout).await
     }
 
-    /// The address of the node that gets the client's calls, while it answers.
+    /// The address of the node that gets the client's calls. `None` while no node answers.
     pub fn node(&self) -> Option<String> {
         self.session
             .lane(Lane::Calls)
@@ -169,8 +171,8 @@ impl Client {
             .map(String::from)
     }
 
-    /// The state of the whole client, at once. A client without a connection begins to connect.
-    /// Each change of the state is also an [`Event::Status`](crate::Event::Status).
+    /// Returns the status of the whole client without waiting. A client without a connection starts
+    /// to connect. Each change of state is also sent as an [`Event::Status`](crate::Event::Status).
     pub fn status(&self) -> Status {
         self.session.lane(Lane::Calls);
         self.session.nodes.health.status()
@@ -181,7 +183,7 @@ impl Client {
     }
 }
 
-/// A node would read such a name as a command, or drop the message.
+/// Rejects reserved names, because a node would read them as commands or drop the message.
 #[inline]
 pub(crate) fn check_name(name: &[u8]) -> Result<()> {
     let reserved = ["$zmesh.", "$group.", "$client."];

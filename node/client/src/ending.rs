@@ -1,4 +1,4 @@
-//! The stop and the close of a client, and what they wait for.
+//! Stops and closes a client, and tracks the work that a close waits for.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
@@ -12,9 +12,9 @@ use crate::{Client, Error, ErrorKind, Result};
 
 #[derive(Debug, Default)]
 pub(crate) struct Ending {
-    /// When running jobs are aborted. Each running `work` and `serve` has a receiver.
+    /// The time at which running jobs are aborted. Each running `work` and `serve` has a receiver.
     grace: watch::Sender<Option<Instant>>,
-    /// The acked sends that have begun, and those that have failed during a close.
+    /// The numbers of acked sends that are in progress, and that have failed during a close.
     open_sends: AtomicUsize,
     failed_sends: AtomicUsize,
 }
@@ -29,7 +29,7 @@ impl Running {
             let end = *self.0.borrow_and_update();
             tokio::select! {
                 () = sleep_until(end.unwrap_or_else(Instant::now)), if end.is_some() => return,
-                // The client of the worker keeps the sender.
+                // This cannot fail, because the worker's client keeps the sender alive.
                 _ = self.0.changed() => {}
             }
         }
@@ -58,7 +58,8 @@ impl Session {
         Running(self.ending.grace.subscribe())
     }
 
-    /// Fails during a close, which would otherwise wait for a busy sender without an end.
+    /// Registers an acked send. Fails during a close, because a busy sender could otherwise delay
+    /// the close forever.
     pub(crate) fn begin_send(&self) -> Result<OpenSend<'_>> {
         self.ending.open_sends.fetch_add(1, SeqCst);
         let send = OpenSend(self);
@@ -68,7 +69,7 @@ impl Session {
         }
     }
 
-    /// Waits for the open acked sends. An ack counts also if the program has not read it.
+    /// Waits for the open acked sends. An ack counts even if the program has not read it yet.
     async fn finish_sends(&self, time: Duration) -> Result<()> {
         let Some(link) = self.opened_lane(Lane::Acks) else {
             return Ok(());
@@ -95,7 +96,8 @@ impl Session {
 }
 
 impl Client {
-    /// Lets all workers finish what they have received, and return. Later ones return at once.
+    /// Makes all workers finish the jobs that they have received, and then return. Workers that
+    /// start later return at once.
     pub fn stop(&self) {
         self.session.nodes.advance(Phase::Stopped);
     }
@@ -109,11 +111,12 @@ impl Client {
         self.session.ending.grace.send_modify(earliest);
     }
 
-    /// Stops, waits for [`Self::work`] and [`Self::serve`], and then for the acked sends that have
-    /// begun. Then it closes the connections of all clones.
+    /// Stops the client, waits for [`Self::work`] and [`Self::serve`], and then for the acked sends
+    /// in progress. Finally, it closes the connections of all clones.
     ///
-    /// Fails if an acked send is left or fails meanwhile, or if messages of any sender or the last
-    /// acks of a worker may not have arrived. The timeout begins when the handlers have ended.
+    /// Fails if an acked send remains unfinished or fails during the close. Also fails if the
+    /// messages of any sender or the last acks of a worker may not have arrived. The timeout starts
+    /// when the handlers have ended.
     pub async fn close(&self) -> Result<()> {
         if self.is_in_handler() {
             let text = "a handler cannot wait for its own worker: call `stop` instead of `close`";

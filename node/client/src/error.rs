@@ -39,7 +39,7 @@ pub enum ErrorKind {
     Timeout,
     /// The connection has ended. The operation may have taken effect.
     NodeLost,
-    /// The nodes refuse the client's keys, or need one.
+    /// The nodes refuse the client's keys, or require a key.
     WrongKey,
     /// An address, a name or a key file is invalid.
     BadOption,
@@ -75,7 +75,7 @@ impl ErrorKind {
 }
 
 impl Error {
-    /// The kind, to decide what to do.
+    /// The kind of the error, for programs to match on.
     pub fn kind(&self) -> ErrorKind {
         let known = CODES.iter().find(|it| it.1 == self.code);
         known.map_or(ErrorKind::Other, |it| it.0)
@@ -86,18 +86,18 @@ impl Error {
         &self.code
     }
 
-    /// The explanation for people. After `failed`, it is the worker's reason.
+    /// The human-readable explanation. For the code `failed`, this is the worker's reason.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Set if a node has sent the error, but possibly empty. For a call, it is the id that
-    /// `zmesh trace` takes.
+    /// The id of the failed operation, which may be empty. `None` unless a node has sent the error.
+    /// For a call, this is the id that `zmesh trace` takes.
     pub fn id(&self) -> Option<&str> {
         self.id.as_deref()
     }
 
-    /// Reads code, text and id after the first frame.
+    /// Parses an error message. The code, text and id follow its first frame.
     pub(crate) fn of(frames: &Frames) -> Self {
         Self {
             code: printable(frames.at(1)),
@@ -106,7 +106,8 @@ impl Error {
         }
     }
 
-    /// The error of a named request has the id of the mesh at the end of its text.
+    /// Moves the mesh's request id from the end of the text to `id`. The error of a named request
+    /// carries that id only in its text.
     pub(crate) fn with_request_id(mut self) -> Self {
         let parts = (self.text.strip_suffix(')')).and_then(|it| it.rsplit_once(" (request "));
         if let Some((text, id)) = parts {
@@ -125,7 +126,7 @@ impl Error {
         ErrorKind::Closed.because("the client is closed, or its runtime has ended")
     }
 
-    /// The command that a node of an earlier release does not know.
+    /// The name of the command, if this error comes from an older node that does not know it.
     pub(crate) fn unknown_command(&self) -> Option<&[u8]> {
         let (command, _) = self.text.split_once(" is not a command")?;
         Some(command.as_bytes())

@@ -11,9 +11,9 @@ use crate::{Error, Status};
 pub enum Event {
     /// A connection to this node is open.
     Connected(String),
-    /// A connection to this node has ended, or was given up for another one.
+    /// A connection to this node has ended, or was replaced by another connection.
     Lost(String),
-    /// A connection has tried its nodes in vain, and goes on trying.
+    /// A connection has failed to reach any of its nodes, and keeps trying.
     Unreachable(Error),
     /// A message of a worker was refused. The worker continues.
     Refused(Error),
@@ -33,27 +33,28 @@ pub enum Event {
         group: Vec<u8>,
         /// The prefix.
         prefix: Vec<u8>,
-        /// Whether the group begins now. It then lacks what was published since its absence ended.
+        /// Whether this join has created the group. If so, the group lacks the messages published
+        /// since its allowed absence ran out.
         is_new: bool,
     },
-    /// A follower has got only errors or no answer for 15 s, and goes on trying.
+    /// A follower has received only errors or no answer for 15 s, and keeps trying.
     Stalled(Error),
     /// The state of the whole client has changed.
     Status(Status),
     /// A subscription was interrupted, and may have missed messages. Every node knows it again, so
-    /// a cache that reloads now misses nothing. The event comes from its `receive`.
+    /// a cache that reloads now misses nothing. The subscription's `receive` emits this event.
     #[non_exhaustive]
     Gap {
-        /// One of its prefixes. Each has an event.
+        /// A prefix of the subscription. Each prefix gets its own event.
         prefix: Vec<u8>,
     },
-    /// Handlers have run past the deadlines of their requests. It comes at most every 10 s for
-    /// each worker.
+    /// Handlers have run past the deadlines of their requests. Each worker reports this at most
+    /// every 10 s.
     #[non_exhaustive]
     Overrun {
         /// The name of the service.
         service: Vec<u8>,
-        /// How many requests, since the last event.
+        /// The number of overruns since the last event.
         count: u64,
     },
 }
@@ -86,7 +87,7 @@ impl Observer {
                 let service = service.escape_ascii();
                 tracing::warn!(%service, count, "handlers have run past their deadlines");
             }
-            // Whether these get a line depends on whether a restart was announced.
+            // These are logged at their source, which knows whether a restart was announced.
             Event::Status(_) | Event::Gap { .. } => {}
         }
         if let Some(observer) = &self.0 {

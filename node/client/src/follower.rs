@@ -50,19 +50,19 @@ impl Client {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Entry {
-    /// `None` is a gap: messages may be missing here. All stored messages follow, also those that
-    /// the follower has had before.
+    /// `None` marks a gap: messages may be missing here. All stored messages follow a gap,
+    /// including those that the follower has already received.
     pub message: Option<Message>,
-    /// [`Client::follow`] resumes after this entry with this cursor.
+    /// Pass this cursor to [`Client::follow`] to resume after this entry.
     pub cursor: String,
 }
 
-/// The messages of a topic in order, also as a `Stream`. It reads one page ahead until it is
-/// dropped.
+/// The messages of a topic in order, also as a `Stream`. A follower reads one page ahead until it
+/// is dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Follower {
-    /// The position before the rest of `page`.
+    /// The cursor just before the unread entries of `page`.
     cursor: String,
     page: Page,
     pages: mpsc::Receiver<Result<Page>>,
@@ -75,8 +75,8 @@ impl Follower {
     /// Begins with the next new message.
     pub const NOW: &str = "now";
 
-    /// The next entry, or `None` after [`Client::close`] or an error. It waits for a node as long
-    /// as necessary. Cancelling it loses no entry.
+    /// The next entry, or `None` after [`Client::close`] or an error. Waits for a node as long as
+    /// necessary. Cancelling the future loses no entry.
     pub async fn receive(&mut self) -> Result<Option<Entry>> {
         poll_fn(|context| self.poll_entry(context)).await
     }

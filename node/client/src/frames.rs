@@ -16,12 +16,12 @@ pub trait Body {
     fn put(&self, encoder: &mut Encoder<'_>);
 }
 
-/// Appends frames to a buffer. Other crates cannot name it, which seals [`Body`].
+/// Appends frames to a buffer. Other crates cannot name this type, which seals [`Body`].
 #[derive(Default)]
 pub struct Encoder<'a> {
     /// Without a buffer, the frames are only measured.
     out: Option<&'a mut BytesMut>,
-    /// The position behind the last frame.
+    /// The offset just past the last frame.
     end: usize,
     /// The position of the last header.
     last: usize,
@@ -63,7 +63,7 @@ pub struct Frames(Bytes);
 impl Frames {
     /// Copies a body.
     pub fn new(body: impl Body) -> Self {
-        // Only a full buffer becomes `Bytes` without a second allocation.
+        // Measure first: only a full buffer converts to `Bytes` without a second allocation.
         let mut measure = Encoder::default();
         body.put(&mut measure);
         let mut out = BytesMut::with_capacity(measure.end);
@@ -82,7 +82,7 @@ impl Frames {
         frames(&self.0, 0..self.0.len()).map(|(_, body)| &self.0[body])
     }
 
-    /// One frame, if there are so many.
+    /// The frame at this index, if it exists.
     #[inline]
     pub fn get(&self, index: usize) -> Option<&[u8]> {
         self.iter().nth(index)
@@ -108,7 +108,7 @@ impl Frames {
         self.iter().map(<[u8]>::to_vec).collect()
     }
 
-    /// A missing frame is empty.
+    /// The frame at this index, or an empty slice if it is missing.
     #[inline]
     pub(crate) fn at(&self, index: usize) -> &[u8] {
         self.get(index).unwrap_or_default()
@@ -130,13 +130,13 @@ impl Frames {
         })
     }
 
-    /// Removes the first frames, and returns them.
+    /// Removes the first `count` frames, and returns them.
     pub(crate) fn take(&mut self, count: usize) -> Self {
         let rest = frames(&self.0, 0..self.0.len()).nth(count);
         Self(self.0.split_to(rest.map_or(self.0.len(), |it| it.0)))
     }
 
-    /// The frames after the first ones.
+    /// Drops the first `count` frames, and returns the rest.
     pub(crate) fn skip(mut self, count: usize) -> Self {
         let start = frames(&self.0, 0..self.0.len()).nth(count);
         self.0.advance(start.map_or(self.0.len(), |it| it.0));
@@ -193,12 +193,13 @@ impl fmt::Debug for Frames {
     }
 }
 
-/// A published message. It can share a read buffer of 256 KiB with others, so copy what you keep.
+/// A published message. It may share a read buffer of 256 KiB with other messages, so copy any data
+/// that you keep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message(pub(crate) Frames);
 
 impl Message {
-    /// Copies a topic and a body, for the test of a subscriber.
+    /// Builds a message from a topic and a body, for testing a subscriber.
     pub fn new(topic: impl AsRef<[u8]>, body: impl Body) -> Self {
         Self(Frames::new((topic.as_ref(), body)))
     }
@@ -209,7 +210,7 @@ impl Message {
         self.0.at(0)
     }
 
-    /// The second frame, or nothing.
+    /// The second frame, or an empty slice if there is none.
     #[inline]
     pub fn payload(&self) -> &[u8] {
         self.0.at(1)

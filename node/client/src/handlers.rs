@@ -24,13 +24,14 @@ tokio::task_local! {
 /// What is known about the handler that is running.
 #[derive(Clone, Copy)]
 struct Scope {
-    /// The address of its session.
+    /// The memory address of the handler's session, which identifies its client.
     session: usize,
     deadline: Option<Instant>,
 }
 
-/// Within a handler of [`Client::serve`]: when the caller stops waiting for the reply. It is `None`
-/// in other tokio tasks, for a request without a deadline, and if the node is too old to tell.
+/// The time at which the caller stops waiting for the reply, when called from a handler of
+/// [`Client::serve`]. Returns `None` in other tokio tasks, for a request without a deadline, and if
+/// the node is too old to send deadlines.
 pub fn deadline() -> Option<Instant> {
     SCOPE.try_with(|it| it.deadline).ok()?
 }
@@ -170,7 +171,7 @@ impl Client {
             () = running.grace_over() => {}
         }
 
-        // This precedes the drop of the handlers, which would report failures.
+        // Abandon the jobs before the handlers are dropped, or the drop would report failures.
         match link.abandon() {
             0 => Ok(()),
             count => Err(ErrorKind::Timeout.because(format!(

@@ -31,22 +31,22 @@ const SYNCED: &[u8] = b"$zmesh.synced";
 /// The highest credit that a node accepts.
 const MAX_CREDIT: usize = 10_000;
 
-/// The waiting jobs at which a worker that has more than its credit stops reading.
+/// A worker that has more waiting jobs than credit stops reading once they reach this size.
 const WAITING_BYTES: usize = 16 << 20;
 
 /// How the messages of a topic reach the members of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Affinity {
     None,
-    /// They go to one member, in order.
+    /// All messages of a topic go to one member, in order.
     Sticky,
-    /// The same, and the member runs one at a time.
+    /// Like `Sticky`, and the member runs only one message of a topic at a time.
     Serial,
 }
 
 /// What a worker tells its node.
 pub(crate) struct Registration {
-    /// The frames before the credit, for each message.
+    /// One entry per registration message: the frames that precede the credit.
     pub(crate) joining: Vec<Frames>,
     pub(crate) affinity: Affinity,
     pub(crate) is_service: bool,
@@ -57,7 +57,7 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
-    /// The frame after the credit.
+    /// The optional frame that follows the credit in a registration message.
     fn option(&self, outbox: &Outbox) -> Option<&'static str> {
         let features = outbox.features();
         match self.affinity {
@@ -71,22 +71,22 @@ impl Registration {
 /// A task or request that the program has taken.
 #[derive(Debug)]
 pub(crate) struct Job {
-    /// As it has arrived, with any redelivery mark.
+    /// The id as it arrived, including any redelivery mark.
     pub(crate) id: Bytes,
     /// When the caller of a request stops waiting.
     pub(crate) deadline: Option<Instant>,
-    /// Set while it keeps the later messages of its topic waiting.
+    /// The job's topic, if later messages of that topic must wait for this job.
     topic: Option<Vec<u8>>,
-    /// Tells it from a later run of the same task.
+    /// Distinguishes this job from a later run of the same task.
     number: u64,
     connection: u64,
 }
 
-/// A job within its time limit.
+/// A waiting or running job that has not exceeded its time limit.
 struct Held {
-    /// With the latest redelivery mark.
+    /// The job's id, with the latest redelivery mark.
     id: Bytes,
-    /// The connection that has brought this id.
+    /// The connection on which this id arrived.
     connection: u64,
     number: u64,
     has_begun: bool,
@@ -94,17 +94,20 @@ struct Held {
     deadline: Option<Instant>,
 }
 
-/// Invariant: each waiting job is held, and `running` counts the [`Job`]s of the program.
+/// The state of a worker's link.
+///
+/// Invariant: each waiting job is in `held`, and `running` counts the [`Job`]s that the program
+/// has.
 pub(crate) struct Jobs {
     registration: Registration,
     nodes: Arc<Nodes>,
     current: Channel,
     retired: Vec<Channel>,
     is_stopped: bool,
-    /// Whether the running jobs get no outcome, so that the mesh counts a lost worker.
+    /// If set, the running jobs report no outcome, so that the mesh counts a lost worker.
     is_abandoned: bool,
     waiting: VecDeque<(Job, Frames)>,
-    /// By the ids without a mark.
+    /// Keyed by the id without its redelivery mark.
     held: HashMap<Bytes, Held>,
     /// Notified when a job exceeds its time limit.
     expiries: Arc<Notify>,
@@ -114,12 +117,12 @@ pub(crate) struct Jobs {
     running: usize,
     received: u64,
     ticks: u32,
-    /// The prefixes of a group that this node has confirmed.
+    /// How many prefixes of the group the current node has confirmed.
     subscribed: usize,
     /// Why the worker cannot go on.
     error: Option<Error>,
     is_error_streamed: bool,
-    /// The last refusal, which is not reported again.
+    /// The last refusal, remembered so that a repetition is not reported.
     refusal: Option<Error>,
     events: VecDeque<Event>,
 }
@@ -174,7 +177,7 @@ impl Jobs {
         std::iter::once(&self.current).chain(&self.retired)
     }
 
-    /// The current channel stands in for those that have ended.
+    /// The channel of a connection. Falls back to the current channel if the connection has ended.
     fn channel(&mut self, connection: u64) -> &mut Channel {
         let mut retired = self.retired.iter_mut();
         (retired.find(|it| it.connection == connection)).unwrap_or(&mut self.current)
@@ -185,8 +188,8 @@ impl Jobs {
         channel.open -= usize::from(channel.connection == job.connection);
     }
 
-    /// How many jobs use up credit that the current node does not know of. It does learn of the
-    /// tasks of a lost connection, through their claims.
+    /// How many jobs use up credit without the current node knowing. Tasks from a lost connection
+    /// do not count, because the worker claims them at the current node.
     fn foreign(&self) -> usize {
         match self.registration.is_service {
             true => self.waiting.len() + self.running - self.current.open,
@@ -194,7 +197,7 @@ impl Jobs {
         }
     }
 
-    /// Whether a move has brought the worker more jobs than it may run.
+    /// Whether a move to another node has left the worker with more jobs than it may run.
     fn is_overbooked(&self) -> bool {
         self.running >= self.registration.credit && self.foreign() > 0
     }
@@ -286,7 +289,7 @@ impl Jobs {
         } else if self.channel(connection).outcomes.fall_back(&error) {
             return;
         }
-        // A job shows that the registration is valid, so the error is about another message.
+        // Once a job has arrived, the registration is valid, so the error concerns another message.
         if self.received == 0 && matches!(error.kind(), ErrorKind::BadRequest | ErrorKind::Denied) {
             self.is_stopped = true;
             self.error.get_or_insert(error);
@@ -296,18 +299,20 @@ impl Jobs {
         }
     }
 
-    /// A service without a worker would fail its requests, so it keeps one.
+    /// The credit to offer to the current node. A service offers at least 1, because its requests
+    /// would fail without a worker.
     fn free_credit(&self) -> usize {
         let free = self.registration.credit.saturating_sub(self.foreign());
         free.max(self.registration.is_service.into())
     }
 
-    /// A registration for tasks also says that the worker has room, so a full worker sends none.
+    /// Registers the worker. For tasks, a registration also signals room, so a full worker sends
+    /// none.
     fn join(&mut self, outbox: &mut Outbox) {
         let registration = &self.registration;
         let credit = self.free_credit();
         let has_room = self.waiting.len() + self.running < registration.credit;
-        // A group without members ends, so even a full one joins once its former node has gone.
+        // A group ends without members, so even a full worker joins once its former node is gone.
         let is_missing = self.current.standing == Standing::Unknown && self.retired.is_empty();
         let is_needed = registration.is_service || registration.is_group && is_missing;
         if (has_room || is_needed) && !self.is_stopping() {
@@ -323,7 +328,8 @@ impl Jobs {
         }
     }
 
-    /// A refusal arrives before the receipt, and stops the worker.
+    /// Emits `Registered` once the node has read the registration. A refusal would have arrived
+    /// before that receipt, and stopped the worker.
     fn report_registration(&mut self, outbox: &mut Outbox) {
         let read = self.current.registration.take_if(|it| outbox.confirm(*it));
         if read.is_some() && !self.is_stopping() {
@@ -332,7 +338,8 @@ impl Jobs {
         }
     }
 
-    /// At a new node, a report claims the task. The time limit runs from the first one.
+    /// Reports progress on the running tasks. At a new node, a report also claims the task. The
+    /// time limit runs from the first report.
     fn report_progress(&self, outbox: &mut Outbox) {
         let is_on = self.registration.reports_progress;
         let own = outbox.number();
@@ -343,7 +350,7 @@ impl Jobs {
         for held in self.held.values().filter(|it| is_on && it.has_begun) {
             let is_claim = own == self.current.connection && !is_cared_for(held.connection);
             if held.connection == own || is_claim {
-                // No limit of a node is so low.
+                // This message is too short to exceed any node's limits.
                 let _ = outbox.send(&("$zmesh.working", &held.id));
             }
         }
@@ -380,7 +387,7 @@ impl Protocol for Jobs {
         self.report_overruns();
         if outbox.has_room() {
             self.report_progress(outbox);
-            // A node forgets a worker that was paused.
+            // Register again every second, because a node forgets a worker that was paused.
             if self.ticks == 0 {
                 self.join(outbox);
             }
@@ -421,7 +428,7 @@ impl Protocol for Jobs {
         };
         self.current.outcomes.inherit(channel.outcomes);
 
-        // The mesh gives these to other workers.
+        // The mesh redelivers this connection's unstarted jobs to other workers.
         (self.held).retain(|_, it| it.has_begun || it.connection != loss.connection);
         for (job, body) in std::mem::take(&mut self.waiting) {
             if self.is_expired(&job) {
@@ -434,7 +441,7 @@ impl Protocol for Jobs {
     }
 
     fn fill(&mut self, outbox: &mut Outbox) {
-        // It leaves first, because an outcome would bring the next job.
+        // Leave before sending outcomes, because each outcome would bring another job.
         if self.is_stopping() {
             self.current.leave(&self.registration, outbox);
         }

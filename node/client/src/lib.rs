@@ -5,7 +5,7 @@
 #![doc = include_str!("../examples/worker.rs")]
 //! ```
 //!
-//! Begin at [`Options`] and [`Client`]. The connections are tasks of the runtime, so do not block
+//! Start with [`Options`] and [`Client`]. The connections are tasks of the runtime, so do not block
 //! it: use `spawn_blocking` for long computations.
 
 mod acked;

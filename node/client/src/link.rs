@@ -1,9 +1,9 @@
-//! A connection to one node at a time, which a task moves to the next node when that one is lost,
-//! leaves or is unreachable. In the last two cases, the old connection is *retired*: it gets no new
-//! work, but stays for the open work.
+//! A link is a connection to one node at a time. Its driver task moves it to the next node when the
+//! current node is lost, leaves or is unreachable. In the last two cases, the old connection is
+//! *retired*: it gets no new work, but stays open for the work in progress.
 //!
-//! Callers and the task share a [`State`]. A caller writes to the socket itself, so an idle
-//! connection wakes no other thread. What the messages mean is up to a [`Protocol`].
+//! Callers and the driver share a [`State`]. A caller writes to the socket itself, so an idle
+//! connection wakes no other thread. A [`Protocol`] decides what the messages mean.
 
 mod address;
 mod dial;
@@ -31,16 +31,16 @@ pub(crate) use self::notice::Notice;
 pub(crate) use self::outbox::Outbox;
 use crate::{Error, ErrorKind, Event, Result};
 
-/// How often a protocol gets a tick. A time is counted in ticks, so a pause of this process does
-/// not look like a silent node.
+/// How often a protocol gets a tick. Durations are counted in ticks, so that a pause of this
+/// process does not look like a silent node.
 pub(crate) const TICKS_PER_SECOND: u32 = 4;
 
-/// The meaning of a connection. The methods run under the lock of the state.
+/// What a link sends, and how it handles what arrives. The methods run under the state's lock.
 pub(crate) trait Protocol: Send + 'static {
     /// Whether a node must have read all messages before the link ends.
     const LINGERS: bool = false;
 
-    /// Whether the program learns of messages that a connection has lost.
+    /// Whether the program is told when a connection has lost messages.
     const REPORTS_LOSS: bool = false;
 
     fn handle_connect(&mut self, _outbox: &mut Outbox) {}
@@ -49,10 +49,11 @@ pub(crate) trait Protocol: Send + 'static {
 
     fn handle_tick(&mut self, _outbox: &mut Outbox) {}
 
-    /// The connection gets no new work. If another one is open, `handle_connect` follows.
+    /// Called when a connection stops getting new work. If another connection is open,
+    /// `handle_connect` follows.
     fn handle_retire(&mut self, _outbox: &mut Outbox) {}
 
-    /// Sends what belongs to the open work of a retired connection.
+    /// Sends the messages that belong to the open work of a retired connection.
     fn fill_retired(&mut self, _outbox: &mut Outbox) {}
 
     /// Returns whether a retired connection has no open work.
@@ -60,20 +61,21 @@ pub(crate) trait Protocol: Send + 'static {
         true
     }
 
-    /// A connection has ended, also a retired one.
+    /// Called when a current or retired connection has ended.
     fn handle_loss(&mut self, _loss: &Loss) {}
 
-    /// The link has ended, or the nodes refuse it.
+    /// Called when the link has ended, or the nodes refuse it.
     fn handle_failure(&mut self, _error: &Error) {}
 
-    /// Sends what has waited for a connection, or for room in it.
+    /// Sends the messages that have waited for a connection, or for room in it.
     fn fill(&mut self, _outbox: &mut Outbox) {}
 
     fn has_unsent(&self) -> bool {
         false
     }
 
-    /// Whether messages wait that were sent before. They need not wait for a node to return.
+    /// Whether messages are waiting to be resent. If no node is reachable, a flush or close does
+    /// not wait for them.
     fn has_repeats(&self) -> bool {
         false
     }
@@ -87,7 +89,7 @@ pub(crate) trait Protocol: Send + 'static {
         None
     }
 
-    /// Why `fill` has dropped a message that the program takes for sent.
+    /// Why `fill` has dropped a message that the program believes was sent.
     fn take_loss(&mut self) -> Option<Error> {
         None
     }
@@ -146,7 +148,7 @@ impl<P: Protocol> State<P> {
         outbox.map(Outbox::node)
     }
 
-    /// Moves to the next node that is ready. Until then, the current connection stays in use.
+    /// Moves the link to the next ready node. The current connection stays in use until then.
     pub(crate) fn prefer_another_node(&mut self) {
         if let Some(outbox) = &mut self.outbox {
             outbox.is_unsuitable = true;
@@ -186,7 +188,7 @@ impl<P: Protocol> State<P> {
         self.protocol.has_unsent() || self.protocol.has_repeats() && !self.has_failed()
     }
 
-    /// Whether no message is on its way to a node. If one is, asks for a receipt.
+    /// Whether no message is on its way to a node. Otherwise, asks for a receipt.
     pub(crate) fn settle(&mut self) -> bool {
         let is_read = (self.outboxes()).fold(true, |all, it| it.confirm(it.sent()) & all);
         is_read && !self.is_in_doubt && !self.has_unsent()
@@ -217,7 +219,7 @@ pub(crate) fn unconfirmed() -> Error {
     ErrorKind::NodeLost.because("no node has confirmed the last messages or acks: they may be lost")
 }
 
-/// The connections that have lost messages. Invariant: `reported <= count`.
+/// Counts the connections that have lost messages. Invariant: `reported <= count`.
 #[derive(Default)]
 pub(crate) struct Losses {
     count: u64,
@@ -239,7 +241,7 @@ impl Losses {
         self.reported
     }
 
-    /// Fails if there were more than so many.
+    /// Marks all losses as reported. Fails if there were more than `known`.
     pub(crate) fn report(&mut self, known: u64) -> Result<()> {
         self.reported = self.count;
         self.after(known).map_or(Ok(()), Err)
@@ -252,7 +254,7 @@ impl Losses {
 
 struct Shared<P> {
     state: Mutex<State<P>>,
-    /// Notified after each turn of the task.
+    /// Notified after each turn of the driver.
     changed: Notify,
 }
 
@@ -268,7 +270,7 @@ impl<P> Shared<P> {
     }
 }
 
-/// The handle of a link. When it is dropped, the task writes what is left, and ends.
+/// The handle of a link. When the handle is dropped, the driver writes what is left, and ends.
 pub(crate) struct Link<P: Protocol>(Arc<Shared<P>>);
 
 impl<P: Protocol> Link<P> {
@@ -317,7 +319,7 @@ impl<P: Protocol> Link<P> {
         result.map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// Like [`Self::until`], but fails after this time, or if there is no hope.
+    /// Like [`Self::until`], but fails after `time`, or as soon as waiting cannot help.
     pub(crate) async fn within<T>(
         &self,
         time: Duration,
@@ -332,15 +334,16 @@ impl<P: Protocol> Link<P> {
         self.within(time, |it| it.node().map(|_| Ok(()))).await
     }
 
-    /// Waits until the messages so far are read by a node, or lost. Later ones do not delay it.
+    /// Waits until the messages sent so far are read by a node, or lost. Later messages do not
+    /// extend the wait.
     pub(crate) async fn flush(&self, time: Duration) -> Result<()> {
         let mut goals = BTreeMap::new();
         self.within(time, |state| {
             if state.is_in_doubt || state.has_unsent() {
                 return None;
             }
-            let is_read = state.outboxes().fold(true, |all, it| {
-                it.confirm(*goals.entry(it.number()).or_insert(it.sent())) & all
+            let is_read = state.outboxes().fold(true, |all, outbox| {
+                outbox.confirm(*goals.entry(outbox.number()).or_insert(outbox.sent())) & all
             });
             is_read.then_some(Ok(()))
         })

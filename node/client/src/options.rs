@@ -13,7 +13,7 @@ use crate::events::Observer;
 use crate::link::Nodes;
 use crate::{Client, Event, Result};
 
-/// Half the time for which nodes remember ids.
+/// The default timeout: half the time for which nodes remember ids.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 const LIBRARY: &str = concat!("zmesh-client ", env!("CARGO_PKG_VERSION"));
@@ -53,8 +53,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// `nodes` are addresses with commas between them: `HOST:PORT`, `HOST` for port 5555, or on
-    /// Unix `ipc://PATH`. All addresses of a name are tried.
+    /// `nodes` is a comma-separated list of addresses: `HOST:PORT`, `HOST` for port 5555, or on
+    /// Unix `ipc://PATH`. The client tries all IP addresses of a name.
     pub fn new(nodes: impl Into<String>) -> Self {
         Self {
             nodes: nodes.into(),
@@ -72,9 +72,9 @@ impl Options {
         let variable = |name| env::var(name).ok().filter(|it| !it.is_empty());
         // A node reads the same variable, which may list several keys.
         let first = |files: String| files.split(',').next().map(|it| Key::File(it.into()));
-        let server = |it: String| match it.parse() {
-            Ok(key) if !Path::new(&it).exists() => Key::Given(key),
-            _ => Key::File(it.into()),
+        let server = |value: String| match value.parse() {
+            Ok(key) if !Path::new(&value).exists() => Key::Given(key),
+            _ => Key::File(value.into()),
         };
         Self {
             key: variable("ZMESH_KEY").and_then(first),
@@ -83,7 +83,7 @@ impl Options {
         }
     }
 
-    /// The secret key of the mesh, or that of a client together with a server key.
+    /// The secret key of the mesh, or the client's own secret key. The latter needs a server key.
     pub fn key(mut self, key: KeyPair) -> Self {
         self.key = Some(Key::Given(key));
         self
@@ -107,7 +107,8 @@ impl Options {
         self
     }
 
-    /// The routing id, by default a random one. With it, your own ids outlast a restart.
+    /// The routing id, which is random by default. With a fixed name, your own message ids are
+    /// still deduplicated after a restart.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
@@ -120,15 +121,16 @@ impl Options {
         self
     }
 
-    /// Lets [`Client::publish_unacked`] and each [`Sender`](crate::Sender) keep so many bytes while
-    /// no node takes their messages. They then return at once, and fail with `Busy` when the buffer
-    /// is full. A message counts 32 bytes more than its frames. By default, they wait for a node.
+    /// Lets [`Client::publish_unacked`] and each [`Sender`](crate::Sender) buffer this many bytes
+    /// while no node accepts their messages. Sends then return at once, and fail with `Busy` when
+    /// the buffer is full. A message counts as its frames plus 32 bytes. By default there is no
+    /// buffer, and sends wait for a node.
     pub fn publish_buffer(mut self, bytes: usize) -> Self {
         self.publish_buffer = bytes;
         self
     }
 
-    /// Calls a function with the events of the client. It must not block or panic.
+    /// Calls a function with each event of the client. The function must not block or panic.
     pub fn on_event(mut self, observer: impl Fn(Event) + Send + Sync + 'static) -> Self {
         self.observer = Observer::new(observer);
         self
@@ -150,13 +152,13 @@ impl Options {
             own: own.unwrap_or_else(KeyPair::generate),
             server,
         });
+
         let random = || {
             format!(
                 "{:032x}",
                 u128::from_le_bytes(zmesh_handshake::random_bytes())
             )
         };
-
         let program = Program::own(self.name.as_deref(), LIBRARY);
         let name = self.name.unwrap_or_else(random);
         if !(1..=MAX_NAME_BYTES).contains(&name.len()) || name.starts_with('\0') {

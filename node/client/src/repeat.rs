@@ -1,4 +1,4 @@
-//! Repeats an operation after errors that may pass.
+//! Repeats an operation after transient errors.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::link::{Link, State};
 use crate::requests::{Answers, Question, Requests};
 use crate::{Client, Error, Frames, Result};
 
-/// After these errors, it is safe to repeat what is deduplicated or changes nothing.
+/// Transient errors. After them, it is safe to repeat a deduplicated or read-only operation.
 pub(crate) const PASSING: &[ErrorKind] = &[Busy, Timeout, NodeLost];
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ impl Client {
         self.repeat(link, &question, passing, attempt).await
     }
 
-    /// Repeats an attempt after these errors, until the timeout.
+    /// Repeats an attempt after the `passing` errors, until the timeout.
     pub(crate) async fn repeat<T, F: Future<Output = Result<T>>>(
         &self,
         link: &Link<Requests>,
@@ -50,7 +50,8 @@ impl Client {
                     result => return result,
                 }
                 tokio::time::sleep(pause).await;
-                // An open attempt may take effect, which the earlier error would deny.
+                // The next attempt may take effect even if it times out. Reporting the earlier
+                // error would wrongly rule that out.
                 last = last
                     .take()
                     .map(|it| Timeout.because(format!("no answer in time after {it}")));

@@ -21,19 +21,20 @@ use crate::error::ERROR;
 use crate::link::{Batch, Loss, Notice, Outbox, Protocol};
 use crate::{Error, ErrorKind, Frames, Result};
 
-/// The unread answers at which a connection with a single reader is no longer read.
+/// A streaming connection is no longer read once its unread answers reach this size.
 const STREAM_BYTES: usize = 1 << 20;
 
-/// How long acked messages wait behind those at a leaving node. Then these are resent before them.
+/// How long acked messages wait behind the unanswered messages at a leaving node. After that, the
+/// unanswered messages are resent ahead of them.
 const HANDOVER_TICKS: u32 = 3;
 
 /// What decides when an attempt is sent.
 #[derive(Default)]
 struct Schedule {
     unsent: BTreeSet<u64>,
-    /// By queue, for the current connection.
+    /// The push window of each queue, for the current connection.
     windows: BTreeMap<Vec<u8>, Window>,
-    /// The unanswered acked messages of retired connections. Later ones must not overtake them.
+    /// The unanswered acked messages of retired connections. Later messages must not overtake them.
     handover: BTreeSet<u64>,
     handover_ticks: u32,
 }
@@ -45,7 +46,7 @@ impl Schedule {
         self.unsent.insert(number);
     }
 
-    /// An attempt waits for nothing more.
+    /// Called when an attempt is finished. Releases a push that was waiting behind it.
     fn end(&mut self, number: u64, question: &Question, is_acked: bool) {
         self.handover.remove(&number);
         if let Some(window) = question.queue().and_then(|it| self.windows.get_mut(it)) {
@@ -75,7 +76,8 @@ impl Schedule {
 #[derive(Default)]
 pub(crate) struct Requests {
     attempts: HashMap<u64, Attempt>,
-    /// The ids of acked attempts, with their numbers. Callers can use one id at the same time.
+    /// The ids of acked attempts, with the attempts' numbers. Several callers can use the same id
+    /// at once.
     ids: BTreeSet<(u128, u64)>,
     schedule: Schedule,
     /// The connection for new messages.
@@ -87,7 +89,8 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// For one question, whose answers arrive only as fast as they are read.
+    /// A protocol for a single question, whose answers arrive only as fast as the caller reads
+    /// them.
     pub(crate) fn streaming() -> Self {
         Self {
             unread: Some(0),
@@ -112,7 +115,7 @@ impl Requests {
         Poll::Ready(answer)
     }
 
-    /// Whether there are so many attempts, and each has its ack.
+    /// Whether there are exactly `count` attempts, and each has its ack.
     pub(crate) fn has_only_acks(&self, count: usize) -> bool {
         self.attempts.len() == count && self.attempts.values().all(Attempt::has_succeeded)
     }
@@ -122,7 +125,8 @@ impl Requests {
         attempts.filter(|it| it.has_succeeded()).count()
     }
 
-    /// Returns the attempt if its caller has given it up.
+    /// Removes an attempt. Returns it if it was still open, which means that the caller has given
+    /// up.
     fn remove(&mut self, number: u64) -> Option<Attempt> {
         let attempt = self.attempts.remove(&number)?;
         if let Some(id) = attempt.question.id() {
@@ -138,17 +142,18 @@ impl Requests {
 
     fn receive(&mut self, message: Frames, connection: u64) {
         if let &[0, a, b, c, d] = message.at(0) {
-            // An address has the low bits of the attempt's number.
+            // A proxy address holds only the low 32 bits of the attempt's number.
             let age = (self.count as u32).wrapping_sub(u32::from_be_bytes([a, b, c, d]));
             let number = self.count.wrapping_sub(age.into());
             return self.answer(number, message.skip(1), connection);
         }
+
         let id = message.at(if message.at(0) == ERROR { 3 } else { 1 });
         if !id.is_empty() {
             return self.answer_id(number_of(id), &message, connection);
         }
 
-        // A node that does not know a command cannot know its id either.
+        // The error for an unknown command has no id, so match it by the command's name.
         let error = Error::of(&message);
         for (number, attempt) in &mut self.attempts {
             let is_unknown = error.unknown_command() == Some(attempt.question.message.at(0));
@@ -178,7 +183,8 @@ impl Requests {
             b"" => message.skip(1),
             _ => message,
         };
-        // A reply can have any frames, but an ack cannot.
+        // A reply can start with any frame, so only one with four frames counts as an error. An ack
+        // has no such ambiguity.
         let is_error =
             message.at(0) == ERROR && (message.len() == 4 || attempt.question.id().is_some());
         if is_error && message.at(1) == b"busy" && !attempt.is_answered {

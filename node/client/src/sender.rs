@@ -10,8 +10,8 @@ use crate::client::check_name;
 use crate::link::{Link, Outbox, Protocol, State};
 use crate::{Body, Client, Error, ErrorKind, Frames, Result};
 
-/// So many messages use one unit of a task's budget in tokio. A loop of sends then lets other tasks
-/// run after a full batch of small messages.
+/// This many messages use one unit of tokio's task budget. A loop of sends then yields to other
+/// tasks after a full batch of small messages.
 pub(crate) const MESSAGES_PER_UNIT: u64 = 8;
 
 /// A connection that only sends.
@@ -19,7 +19,7 @@ pub(crate) const MESSAGES_PER_UNIT: u64 = 8;
 pub(crate) struct Unacked {
     /// The messages that no connection has taken yet.
     buffer: VecDeque<Frames>,
-    /// Their memory, and its limit.
+    /// The memory that `buffer` uses, and its limit.
     bytes: usize,
     limit: usize,
     loss: Option<Error>,
@@ -120,9 +120,9 @@ impl Link<Unacked> {
 }
 
 impl Client {
-    /// Publishes like a PUB socket, but waits for a connection and for room in it, unless it has
-    /// [a buffer](crate::Options::publish_buffer). Call [`Self::flush`] or
-    /// [`Self::close`] before the program ends.
+    /// Publishes like a PUB socket. Unless the client has [a
+    /// buffer](crate::Options::publish_buffer), this waits for a connection and for room in it.
+    /// Call [`Self::flush`] or [`Self::close`] before the program ends.
     pub async fn publish_unacked(&self, topic: impl AsRef<[u8]>, body: impl Body) -> Result<()> {
         check_name(topic.as_ref())?;
         let open = || {
@@ -136,7 +136,7 @@ impl Client {
     }
 
     /// Waits until a node has read the messages of [`Self::publish_unacked`]. Fails with
-    /// [`NodeLost`](ErrorKind::NodeLost) if some since the last flush may not have arrived.
+    /// [`NodeLost`](ErrorKind::NodeLost) if a message since the last flush may not have arrived.
     pub async fn flush(&self) -> Result<()> {
         match self.session.unacked.get() {
             Some(link) => link.confirm(self.timeout).await,

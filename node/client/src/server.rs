@@ -10,7 +10,8 @@ use crate::link::Link;
 use crate::{Body, Client, Failure, Frames, Result};
 
 impl Client {
-    /// Connects a worker that takes up to `credit` requests at a time. [`Self::serve`] runs one.
+    /// Connects a worker that takes up to `credit` requests at a time. To run a handler for each
+    /// request, use [`Self::serve`].
     pub async fn server(&self, service: impl AsRef<[u8]>, credit: usize) -> Result<Server> {
         let server = Server::open(self, service.as_ref(), credit)?;
         server.0.connected(self.timeout).await?;
@@ -37,8 +38,8 @@ impl Server {
         Jobs::open(client, registration).map(Self)
     }
 
-    /// The body of the next request, or `None` after a stop. Cancelling it loses no request. It
-    /// fails if the node refuses the worker.
+    /// The body of the next request, or `None` after a stop. Cancelling the future loses no
+    /// request. Fails if the node refuses the worker.
     pub async fn receive(&self) -> Result<Option<(Frames, Reply)>> {
         Ok(self.0.next_job().await?.map(|it| self.hand_out(it)))
     }
@@ -54,8 +55,8 @@ impl Server {
         self.0.stop();
     }
 
-    /// Stops, and waits up to 10 s until a node has read the replies so far. It fails if the
-    /// connection breaks first.
+    /// Stops the worker, and waits up to 10 s until a node has read the replies so far. Fails if
+    /// the connection breaks first.
     pub async fn close(self) -> Result<()> {
         self.0.close().await
     }
@@ -95,7 +96,7 @@ impl Reply {
         Some(self.job.as_ref()?.deadline?.into_std())
     }
 
-    /// Gives the request up at its deadline.
+    /// Abandons the request, because its deadline has passed.
     pub(crate) fn expire(mut self) {
         self.finish(|id| Frames::new([EXPIRED, id]));
     }

@@ -15,11 +15,11 @@ const RESTART_TIME: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum State {
-    /// A node that works has the client's connections.
+    /// The client is connected to a working node.
     Ready,
-    /// Its node drains, and no other is ready. Operations still work.
+    /// The client's node is draining, and no other node is ready. Operations still work.
     Leaving,
-    /// Its node can ack nothing, and no other is ready.
+    /// The client's node can ack nothing, and no other node is ready.
     Unreachable,
     /// No node answers, or the client has not connected yet. Operations wait.
     Disconnected,
@@ -69,12 +69,12 @@ impl Status {
         Self { state, reason }
     }
 
-    /// The state, to decide what to do.
+    /// The state, for programs to match on.
     pub fn state(&self) -> State {
         self.state
     }
 
-    /// The explanation for people.
+    /// The human-readable explanation.
     pub fn reason(&self) -> &str {
         &self.reason
     }
@@ -95,7 +95,8 @@ impl fmt::Display for Status {
 #[derive(Debug)]
 pub(crate) struct Report {
     pub(crate) status: Status,
-    /// Whether the link reads notices. The others would hide the trouble of their node.
+    /// Whether the link reads notices. Such links take priority, because the other links would hide
+    /// their node's trouble.
     pub(crate) is_informed: bool,
 }
 
@@ -108,18 +109,19 @@ pub(crate) struct Health {
 
 #[derive(Debug)]
 struct Board {
-    /// By link.
+    /// The latest report of each link.
     reports: BTreeMap<u64, Report>,
     links: u64,
     status: Status,
     cuts: u64,
-    /// The state of the last warning in the log, until the recovery.
+    /// The state that the log last warned of. It is cleared on recovery.
     warned: Option<State>,
     restart: Restart,
     /// When the last orderly restart has ended.
     restarted_at: Option<Instant>,
     untold: VecDeque<News>,
-    /// Whether a thread is passing `untold` on. One at a time keeps the order.
+    /// Whether a thread is delivering `untold`. Only one thread does so at a time, to keep the
+    /// order.
     is_telling: bool,
 }
 
@@ -192,7 +194,7 @@ impl Health {
         self.update(|board| board.change(status));
     }
 
-    /// Ends the silence about a node that does not return.
+    /// Logs the suppressed warning if a restarting node has stayed away too long.
     pub(crate) fn tick(&self, now: Instant) {
         self.update(|board| {
             if matches!(board.restart, Restart::AwaySince(it) if now >= it + RESTART_TIME) {
@@ -202,7 +204,8 @@ impl Health {
         });
     }
 
-    /// Whether the line of an orderly restart explains an interruption that began at this time.
+    /// Whether an orderly restart, which is already logged, explains an interruption that began at
+    /// this time.
     pub(crate) fn has_restarted_since(&self, begin: Instant) -> bool {
         let board = self.lock();
         board.restart != Restart::None || board.restarted_at.is_some_and(|it| it >= begin)
@@ -212,7 +215,8 @@ impl Health {
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The observer runs without the lock, because it may ask for the status.
+    /// Applies a change, and delivers the resulting news. The observer runs without the lock,
+    /// because it may ask for the status.
     fn update(&self, change: impl FnOnce(&mut Board)) {
         let mut board = self.lock();
         change(&mut board);

@@ -40,9 +40,9 @@ pub(crate) const SUBSCRIBED: &[u8] = b"$zmesh.subscribed";
 /// The id of a `$zmesh.sync` whose answer ends the gap of a member.
 const AFTER_GAP: &[u8] = b"gap";
 
-/// The kept messages that may precede the confirmation of a subscription.
+/// The most bytes of messages that are buffered before a subscription is confirmed.
 const EARLY_BYTES: usize = 16 << 20;
-/// A node closes the connection after a longer prefix.
+/// A node closes the connection if it receives a longer prefix.
 const MAX_PREFIX_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ enum Kind {
     Subscriber,
     Watcher,
     Member,
-    /// It passes on all notices that the program has asked for.
+    /// Passes on all notices that the program has subscribed to.
     Raw,
 }
 
@@ -62,19 +62,20 @@ pub struct Subscription {
     terms: Terms,
     gaps: Gaps,
     early: VecDeque<Message>,
-    /// Gets all messages of a watcher.
+    /// Processes all messages if the subscription is a watcher.
     reconciler: Box<Reconciler>,
     prefixes: Vec<Vec<u8>>,
-    /// The topic that names it at several nodes.
+    /// The topic that identifies this subscriber when it connects to several nodes.
     name: Option<Vec<u8>>,
     is_name_denied: bool,
-    /// Its prefixes or their permitted parts, until they are ready.
+    /// The prefixes, or their permitted parts, that the nodes have yet to confirm.
     awaited: BTreeSet<Vec<u8>>,
     is_ready: bool,
-    /// A prefix that it may subscribe to.
+    /// A prefix that the client is allowed to subscribe to.
     permitted: Vec<u8>,
     id: u128,
-    /// Set in a drain: a prefix of no topic, whose confirmation follows all earlier messages.
+    /// Set during a drain: a prefix that matches no topic. Its confirmation arrives after all
+    /// earlier messages.
     end: Option<Vec<u8>>,
     received: u64,
     dropped: u64,
@@ -115,14 +116,14 @@ impl Subscription {
     }
 
     /// The next message, or `None` after [`Client::close`](crate::Client::close) and at the end of
-    /// a [drain](Self::drain). Cancelling it loses no message. It fails if the nodes refuse the
-    /// subscription or the keys.
+    /// a [drain](Self::drain). Cancelling the future loses no message. Fails if the nodes refuse
+    /// the subscription or the keys.
     pub async fn receive(&mut self) -> Result<Option<Message>> {
         poll_fn(|context| self.poll_message(context)).await
     }
 
     /// Unsubscribes. [`Self::receive`] still returns the messages that were already delivered or
-    /// waited at the node, and then `None`. It waits at most 5 s for a node that is silent.
+    /// were waiting at the node, and then `None`. It waits at most 5 s for a silent node.
     pub fn drain(&mut self) {
         if self.end.is_some() {
             return;
@@ -139,20 +140,20 @@ impl Subscription {
         self.terms.drain(&farewell);
     }
 
-    /// How many messages the nodes have dropped before the last one that was received, usually
-    /// because this subscriber was too slow.
+    /// How many messages the nodes have dropped up to the last received message, usually because
+    /// this subscriber was too slow.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
 
-    /// How often the subscription was interrupted, and may have missed messages. Each time is also
-    /// an [`Event::Gap`](crate::Event::Gap). It stays 0 for a raw subscription.
+    /// How often the subscription was interrupted, and may have missed messages. Each interruption
+    /// also emits an [`Event::Gap`](crate::Event::Gap). The count stays 0 for a raw subscription.
     pub fn gaps(&self) -> u64 {
         self.gaps.count()
     }
 
-    /// Whether any join of this member has begun its group anew. It is `None` without a group, and
-    /// with nodes before 0.2.2.
+    /// Whether any join of this member has created its group anew. `None` without a group, and with
+    /// nodes before 0.2.2.
     pub fn is_new_group(&self) -> Option<bool> {
         self.is_new_group
     }
@@ -197,7 +198,7 @@ impl Subscription {
         })
     }
 
-    /// Whether the message is a notice that the program does not get.
+    /// Handles the message if it is a notice. Returns whether to hide it from the program.
     fn takes_notice(&mut self, frames: &Frames) -> Result<bool> {
         if matches!(frames.at(0), READY | DENIED | SUBSCRIBED | SYNCED)
             && self.gaps.take_interruption()
@@ -231,10 +232,11 @@ impl Subscription {
         Ok(true)
     }
 
-    /// Whether the last message is from a node that it leaves, whose errors no longer matter.
+    /// Whether the subscription is leaving the node that sent the last message. That node's errors
+    /// no longer matter.
     fn has_left(&self) -> bool {
-        let is_retired = |it: &mut State<Feed>, connection| {
-            it.retired.iter().any(|it| it.number() == connection)
+        let is_retired = |state: &mut State<Feed>, connection| {
+            state.retired.iter().any(|it| it.number() == connection)
         };
         self.end.is_some() || self.terms.with_current(is_retired)
     }
@@ -244,7 +246,7 @@ impl Subscription {
         self.gaps.is_working(link, connection)
     }
 
-    /// Every node knows the subscription.
+    /// Called when every node knows the subscription.
     fn note_ready(&mut self) {
         let was_ready = std::mem::replace(&mut self.is_ready, true);
         if matches!(self.kind, Kind::Subscriber | Kind::Member)

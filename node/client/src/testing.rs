@@ -11,10 +11,11 @@ use std::{env, fs, io};
 pub use self::node::Node;
 use crate::Options;
 
-/// The settings of `zmesh init` that describe its hosts. Flags replace them.
+/// The host-specific settings that `zmesh init` writes. Flags replace them.
 const OF_HOSTS: [&str; 5] = ["bind", "port", "advertise", "seed", "data-dir"];
 
-/// Nodes that form a mesh. Each has a disk. Dropping it kills them, and removes their disks.
+/// A mesh of test nodes, each with its own data directory. Dropping the mesh kills the nodes, and
+/// removes their data.
 #[derive(Debug)]
 pub struct Mesh {
     /// The nodes, whose names are `node1` and so on.
@@ -24,7 +25,7 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// Starts so many nodes with these flags of `zmesh node`, and waits until they are ready.
+    /// Starts this many nodes with these flags of `zmesh node`, and waits until they are ready.
     pub async fn start(nodes: usize, flags: &[&str]) -> io::Result<Self> {
         let mut mesh = Self::empty()?;
         mesh.add(nodes, flags).await?;
@@ -77,7 +78,7 @@ impl Mesh {
             own.extend(flags.iter().map(ToString::to_string));
             let node = Node::start(own).await?;
 
-            // After a restart, each node must find the later ones, too.
+            // After a restart, a node must also find the nodes that were started after it.
             for earlier in &mut self.nodes {
                 earlier.flags.push(node.seed_flag());
             }
@@ -86,7 +87,8 @@ impl Mesh {
         Ok(())
     }
 
-    /// Runs `zmesh init`, which refuses loopback addresses. Returns a file for all nodes.
+    /// Runs `zmesh init` with placeholder hosts, because it refuses loopback addresses. Returns one
+    /// settings file for all nodes.
     fn init(&mut self, nodes: usize) -> io::Result<PathBuf> {
         let out = self.folder.join("mesh");
         let hosts = (1..=nodes).map(|it| format!("node{it}.invalid"));
@@ -117,7 +119,7 @@ impl Mesh {
 impl Drop for Mesh {
     fn drop(&mut self) {
         self.nodes.clear();
-        // A folder that is left must not hide the result of the test.
+        // A failed cleanup must not hide the result of the test.
         let _ = fs::remove_dir_all(&self.folder);
     }
 }

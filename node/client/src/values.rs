@@ -15,7 +15,7 @@ use crate::{Client, ErrorKind, Frames, Message, Result};
 
 type Map = BTreeMap<Vec<u8>, Frames>;
 
-/// How many of a client's turns a get takes. That of a prefix asks all nodes, and may be large.
+/// How many of the client's permits a get takes. A prefix get asks all nodes, and may be large.
 const TOPIC_TURNS: u32 = 1;
 const PREFIX_TURNS: u32 = 2;
 
@@ -26,7 +26,8 @@ impl Client {
         self.read(question, PREFIX_TURNS).await
     }
 
-    /// Like [`Self::get`], as a map in which text finds a topic, too.
+    /// Like [`Self::get`], but returns a map whose topics can be looked up by text as well as
+    /// bytes.
     pub async fn values(&self, prefix: impl AsRef<[u8]>) -> Result<Values> {
         self.get(prefix).await.map(Values)
     }
@@ -82,7 +83,8 @@ fn value(answer: Frames) -> Option<Message> {
     (answer.at(0) == b"$zmesh.value").then(|| Message(answer.skip(1)))
 }
 
-/// A message of one frame has its value after the first space.
+/// Splits a message into topic and value. In a single-frame message, the value follows the first
+/// space.
 pub(crate) fn topic_and_value(Message(mut frames): Message) -> (Vec<u8>, Frames) {
     let first = frames.take_first();
     match first.iter().position(|it| *it == b' ') {
@@ -145,7 +147,7 @@ impl<'a> IntoIterator for &'a Values {
 pub struct Kept(Series);
 
 impl Kept {
-    /// The next message, or `None` at the end. An error is the end of an incomplete list.
+    /// The next message, or `None` at the end. An error ends the list, which is then incomplete.
     pub async fn next(&mut self) -> Result<Option<Message>> {
         self.0.restart_timer();
         poll_fn(|it| self.poll_message(it)).await.transpose()

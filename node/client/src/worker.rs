@@ -10,12 +10,12 @@ use crate::jobs::{Affinity, DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration
 use crate::link::{Link, Protocol};
 use crate::{Body, Client, Frames, Result};
 
-/// Nodes keep no more of a reason.
+/// Nodes truncate a longer reason.
 const MAX_REASON_BYTES: usize = 1024;
 /// The longest delay that nodes accept.
 const MAX_DELAY: Duration = Duration::from_secs(366 * 86_400);
 
-/// Where tasks come from. The name of a queue converts to it.
+/// Where tasks come from. A queue name converts into a `Source`.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// The queue, or the prefixes of the group.
@@ -87,7 +87,7 @@ impl Source {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Task {
-    /// The same for each delivery.
+    /// The task's id, which is the same in every delivery.
     pub id: String,
     /// The frames that were pushed.
     pub body: Frames,
@@ -97,7 +97,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// A first delivery, for the test of a handler.
+    /// Builds a first delivery, for testing a handler.
     pub fn new(id: impl Into<String>, body: impl Body) -> Self {
         Self {
             id: id.into(),
@@ -107,7 +107,7 @@ impl Task {
         }
     }
 
-    /// The same task in a later delivery, for the test of a handler.
+    /// The same task as a later delivery, for testing a handler.
     #[must_use]
     pub fn with_delivery(self, delivery: u32) -> Self {
         Self {
@@ -117,8 +117,8 @@ impl Task {
         }
     }
 
-    /// The number of this delivery, from 1. It also counts deliveries that a fault has only made
-    /// possible, so it can skip numbers.
+    /// The number of this delivery, starting at 1. Numbers can be skipped, because a delivery that
+    /// may have happened during a fault also counts.
     pub fn delivery(&self) -> u32 {
         self.delivery
     }
@@ -166,7 +166,7 @@ impl Failure {
         }
     }
 
-    /// The attempt has failed, and the task waits for this time, at most 366 days.
+    /// The attempt has failed, and the task is redelivered after this time, at most 366 days.
     pub fn retry(after: Duration, reason: impl Display) -> Self {
         Self {
             command: RETRY,
@@ -189,7 +189,7 @@ impl Failure {
         self.reason.clone()
     }
 
-    /// Whether it comes from [`Self::reject`].
+    /// Whether this failure comes from [`Self::reject`].
     pub fn is_rejection(&self) -> bool {
         self.command == REJECT
     }
@@ -201,7 +201,8 @@ impl Failure {
 }
 
 impl Client {
-    /// Connects a worker that takes up to `credit` tasks at a time. [`Self::work`] runs one.
+    /// Connects a worker that takes up to `credit` tasks at a time. To run a handler for each task,
+    /// use [`Self::work`].
     pub async fn worker(&self, source: impl Into<Source>, credit: usize) -> Result<Worker> {
         let worker = Worker::open(self, &source.into(), credit, Affinity::Sticky)?;
         worker.0.connected(self.timeout).await?;
@@ -234,8 +235,8 @@ impl Worker {
         self
     }
 
-    /// The next task, or `None` after a stop. Cancelling it loses no task. It fails if the node
-    /// refuses the worker.
+    /// The next task, or `None` after a stop. Cancelling the future loses no task. Fails if the
+    /// node refuses the worker.
     pub async fn receive(&self) -> Result<Option<(Task, Ack)>> {
         Ok(self.0.next_job().await?.map(|it| self.hand_out(it)))
     }
@@ -252,16 +253,17 @@ impl Worker {
         self.0.stop();
     }
 
-    /// Waits without a limit until the acks so far have a connection.
+    /// Waits, without a timeout, until the acks so far have been handed to a connection.
     pub async fn sent(&self) {
         self.0
             .until(|it| (!it.protocol.has_unsent() || it.has_ended()).then_some(()))
             .await;
     }
 
-    /// Stops, and waits up to 10 s until a node has read the acks so far. Tasks that were not
-    /// received go to other workers when the last [`Ack`] is gone. If the connection breaks
-    /// first, acks go to the next node, but an unread failure report is an error.
+    /// Stops the worker, and waits up to 10 s until a node has read the acks so far. Tasks that
+    /// were not received go to other workers when the last [`Ack`] is dropped. If the connection
+    /// breaks first, acks are resent to the next node, but an unread failure report makes this
+    /// fail.
     pub async fn close(self) -> Result<()> {
         self.0.close().await
     }
@@ -281,7 +283,8 @@ impl Drop for Worker {
     }
 }
 
-/// Ends a task. Until then, the client reports progress. Dropping it fails the task.
+/// Reports the outcome of a task. Until then, the client reports progress. Dropping the `Ack` fails
+/// the task.
 #[derive(Debug)]
 #[must_use = "dropping it fails the task"]
 pub struct Ack {
@@ -290,7 +293,7 @@ pub struct Ack {
 }
 
 impl Ack {
-    /// The id of this delivery: that of the task, with any redelivery mark.
+    /// The id of this delivery: the task's id, plus any redelivery mark.
     pub fn id(&self) -> &[u8] {
         self.job.as_ref().map_or(&[], |it| &it.id)
     }

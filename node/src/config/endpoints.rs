@@ -21,10 +21,10 @@ pub struct Endpoint {
     pub service: Option<String>,
     /// The queue of a PUSH or PULL socket.
     pub queue: Option<String>,
-    /// Only messages whose first frame in the program begins with one of these cross the endpoint.
-    /// If it is empty, all do.
+    /// A message crosses the endpoint only if its first frame, as the program sees it, starts with
+    /// one of these prefixes. An empty list allows all messages.
     pub prefixes: Vec<String>,
-    /// How many requests a ROUTER socket has at a time; 1 if unset.
+    /// How many requests a ROUTER socket handles at a time; 1 if unset.
     pub credit: Option<u32>,
     /// Whether requests have the deadline of their service, and requesters get errors.
     pub errors: bool,
@@ -34,9 +34,9 @@ pub struct Endpoint {
     pub mode: Option<u32>,
     /// The public key of the program. With it, the node connects with CURVE.
     pub server_key: Option<PublicKey>,
-    /// The node's key for that; a random one if unset.
+    /// The node's own key for that CURVE connection; random if unset.
     pub key: Option<KeyPair>,
-    /// The name of the client rule that applies. A client with a key of its own keeps its rule.
+    /// The name of the client rule that applies. A client that has its own key keeps its own rule.
     pub client: Option<String>,
 }
 
@@ -61,13 +61,13 @@ impl Endpoint {
         }
     }
 
-    /// The topic, service or queue that the program does not send.
+    /// The endpoint's topic, service or queue, which the program itself does not send.
     pub fn name(&self) -> Option<&str> {
         let names = [&self.topic, &self.service, &self.queue];
         names.into_iter().find_map(Option::as_deref)
     }
 
-    /// Why the endpoint is not valid, if it is not.
+    /// Why the endpoint is invalid, or `None` if it is valid.
     pub fn problem(&self) -> Option<String> {
         settings::Endpoint::from(self.clone()).problem()
     }

@@ -13,13 +13,13 @@ pub struct QueueRule {
     pub prefix: String,
     /// What happens to messages when the queue is full.
     pub policy: QueuePolicy,
-    /// How many bytes of such messages may wait for one subscriber, in addition to other messages;
-    /// that of the node's [`super::QueueConfig`] if unset.
+    /// How many bytes of matching messages may wait for one subscriber, in addition to other
+    /// messages. If unset, the limit of the node's [`super::QueueConfig`] applies.
     pub bytes: Option<usize>,
 }
 
 impl QueueRule {
-    /// Why the rule is not valid, if it is not.
+    /// Why the rule is invalid, or `None` if it is valid.
     pub fn problem(&self) -> Option<String> {
         settings::QueueRule::from(self.clone()).problem()
     }
@@ -40,10 +40,10 @@ impl From<QueueRule> for settings::QueueRule {
 pub struct TopicRule {
     /// The prefix; every topic if it is empty.
     pub prefix: String,
-    /// Their order.
+    /// How the messages of these topics are ordered.
     pub order: TopicOrder,
-    /// How many messages of each topic are kept for new subscribers. With kept messages, a topic
-    /// has one order.
+    /// How many messages of each topic are kept for new subscribers. A topic with kept messages has
+    /// a single order across all publishers.
     pub keep: u32,
     /// Kept messages are removed when their topic has been silent for this long.
     pub keep_for: Option<Duration>,
@@ -61,7 +61,7 @@ impl TopicRule {
         }
     }
 
-    /// Why the rule is not valid, if it is not.
+    /// Why the rule is invalid, or `None` if it is valid.
     pub fn problem(&self) -> Option<String> {
         settings::TopicRule::from(self.clone()).problem()
     }
@@ -81,19 +81,20 @@ impl From<TopicRule> for settings::TopicRule {
 /// A rule for the requests of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceRule {
-    /// Its name, or [`super::RuleSubject::rule_name`] for a rule that applies to several.
+    /// The service's name, or [`super::RuleSubject::rule_name`] for a rule that covers several
+    /// services.
     pub name: String,
     /// A requester gets a reply or an error within this time.
     pub deadline: Duration,
     /// How many requests may wait for a worker or be in flight, in the whole mesh.
     pub in_flight: u32,
-    /// Whether a request may be done twice. If so, it is retried when a worker is lost.
+    /// Whether a request may run twice. If so, it is retried when a worker is lost.
     pub idempotent: bool,
     /// After this many failures in a row, the circuit breaker opens and requests are refused for a
     /// while; 0 for never.
     pub breaker: u32,
-    /// A port of the node for REP sockets, which become workers for this service. 0 takes a free
-    /// one.
+    /// A port of the node for REP sockets, which become workers for this service. 0 picks a free
+    /// port.
     pub rep_port: Option<u16>,
 }
 
@@ -111,7 +112,7 @@ impl ServiceRule {
         }
     }
 
-    /// Why the rule is not valid, if it is not.
+    /// Why the rule is invalid, or `None` if it is valid.
     pub fn problem(&self) -> Option<String> {
         settings::ServiceRule::from(self.clone()).problem()
     }
@@ -135,19 +136,20 @@ impl From<ServiceRule> for settings::ServiceRule {
 /// A rule for the tasks of one work queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkQueueRule {
-    /// Its name, or [`super::RuleSubject::rule_name`] for a rule that applies to several.
+    /// The queue's name, or [`super::RuleSubject::rule_name`] for a rule that covers several
+    /// queues.
     pub name: String,
-    /// Another worker gets a task that is not done within this time.
+    /// A task that is not done within this time goes to another worker.
     pub time: Duration,
     /// After this many failures, a task becomes a dead letter.
     pub attempts: u8,
-    /// How many tasks it can have, without dead letters; a million if unset. Beyond this, pushers
-    /// have to wait.
+    /// How many tasks the queue can hold, not counting dead letters; a million if unset. Beyond
+    /// this, pushers have to wait.
     pub tasks: Option<usize>,
-    /// How many bytes these tasks can take, plus 128 for each; 512 MiB if unset.
+    /// How many bytes these tasks can use, counting 128 extra bytes per task; 512 MiB if unset.
     pub bytes: Option<usize>,
-    /// A port of the node for PULL sockets, which become workers for this queue. 0 takes a free
-    /// one.
+    /// A port of the node for PULL sockets, which become workers for this queue. 0 picks a free
+    /// port.
     pub pull_port: Option<u16>,
 }
 
@@ -165,7 +167,7 @@ impl WorkQueueRule {
         }
     }
 
-    /// Why the rule is not valid, if it is not.
+    /// Why the rule is invalid, or `None` if it is valid.
     pub fn problem(&self) -> Option<String> {
         settings::WorkQueueRule::from(self.clone()).problem()
     }

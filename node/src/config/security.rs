@@ -9,11 +9,11 @@ use crate::settings;
 /// Decides who may connect. Without a key, everybody may, and nothing is encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
-    /// The key pairs of the mesh. A program with one of them can be a node, and one that knows its
-    /// public half can be a client. The node uses the first key, and accepts all of them. So a key
+    /// The key pairs of the mesh. A program that has a pair can be a node, and a program that knows
+    /// a public key can be a client. The node uses the first key and accepts all of them, so a key
     /// can be replaced while the mesh runs.
     pub keys: Vec<KeyPair>,
-    /// The accepted clients, by their keys, with their names. If unset, every client that knows the
+    /// The public keys and names of the accepted clients. If unset, every client that knows the
     /// public key of the mesh is accepted.
     pub clients: Option<BTreeMap<PublicKey, String>>,
     /// Which clients may connect without encryption. If unset: none if there is a key, otherwise
@@ -52,20 +52,20 @@ impl From<Security> for settings::Security {
 /// names are allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientRule {
-    /// The client's name, which is that of its file in the folder of clients. `*` stands for all
-    /// others.
+    /// The client's name: the name of its key file in the clients folder. `*` stands for all other
+    /// clients.
     pub name: String,
-    /// Topics that it may publish on.
+    /// Topics that the client may publish on.
     pub publish: Option<Vec<String>>,
-    /// Topics that it may subscribe to, also as a member of a group.
+    /// Topics that the client may subscribe to, including as a member of a group.
     pub subscribe: Option<Vec<String>>,
-    /// Services that it may send requests to.
+    /// Services that the client may send requests to.
     pub request: Option<Vec<String>>,
-    /// Services that it may be a worker for.
+    /// Services that the client may be a worker for.
     pub serve: Option<Vec<String>>,
-    /// Work queues that it may push tasks to.
+    /// Work queues that the client may push tasks to.
     pub push: Option<Vec<String>>,
-    /// Work queues that it may be a worker for.
+    /// Work queues that the client may be a worker for.
     pub work: Option<Vec<String>>,
 }
 

@@ -122,7 +122,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .with_state(shared)
 }
 
-/// These fail while tasks or values may be missing.
+/// Routes for stored data. They answer with status 503 while tasks or values may be missing.
 fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
     Router::new()
         .route("/api/v1/queues", get(queues).delete(delete))
@@ -145,7 +145,7 @@ fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         ))
 }
 
-/// With `?node=NAME`, another member answers these.
+/// Routes that `?node=NAME` forwards to another member.
 fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
     Router::new()
         .route("/api/v1/node", get(node))

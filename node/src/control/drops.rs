@@ -1,4 +1,4 @@
-//! Watches a node's counters of drops, so that findings can say when they have risen.
+//! Watches a node's drop counters, so that findings can say when drops happened.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::Shared;
 use crate::findings::drops::{Cause, Counter, RecentDrop};
 use crate::settings::QueuePolicy;
 
-/// Without this, a drop would be dated by the next question, which may come days later.
+/// Without regular checks, a drop would be dated by the next query, which may come days later.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// Runs until the data thread ends.
@@ -53,9 +53,9 @@ pub(super) fn counters(core: &Core) -> Vec<Counter> {
         (Cause::Forbidden, router.forbidden()),
         (Cause::Unwanted, router.unwanted()),
     ] {
-        all.extend(unreceived.map(|it| Counter {
-            example: text::of(&it.topic),
-            ..counter(cause, it.messages)
+        all.extend(unreceived.map(|dropped| Counter {
+            example: text::of(&dropped.topic),
+            ..counter(cause, dropped.messages)
         }));
     }
 

@@ -29,13 +29,13 @@ use crate::report::current as report;
 /// How many subjects of one finding have a series of their own.
 const SUBJECTS: usize = 20;
 
-/// Uncommitted tasks and requests without a deadline are reported after this time. A restart takes
-/// far less.
+/// Uncommitted tasks, and requests that have no deadline, are reported after this time. A restart
+/// takes far less.
 const LATE_AFTER: Time = Time::from_secs(60);
 
 /// What the data thread knows beyond the overview.
 pub(super) struct Sources {
-    /// All of them, because the overview lists only some.
+    /// All queues, because the overview lists only some.
     queues: Vec<QueueStats>,
     drops: Vec<(String, DropReason, u64)>,
     counters: Vec<Counter>,
@@ -117,11 +117,11 @@ impl Sources {
     /// The load of each link that is up.
     fn links(&self, view: &View, peers: &[PeerStats]) -> Vec<Signal> {
         let names = view.names();
-        let links = peers.iter().filter_map(|it| {
-            let losses = self.losses.get(&it.instance).copied().unwrap_or_default();
+        let links = peers.iter().filter_map(|peer| {
+            let losses = self.losses.get(&peer.instance).copied().unwrap_or_default();
             Some(Signal {
-                peer: (*names.get(&it.instance.0).filter(|_| it.up)?).into(),
-                pending_bytes: it.pending_bytes as u64,
+                peer: (*names.get(&peer.instance.0).filter(|_| peer.up)?).into(),
+                pending_bytes: peer.pending_bytes as u64,
                 lossy_seconds: losses.seconds,
                 is_congested: losses.is_congested,
             })
@@ -138,7 +138,7 @@ impl Sources {
         overview: &report::Overview,
     ) -> Vec<Finding> {
         let names = view.names();
-        // The largest come first, because only some are reported.
+        // Put the largest queues first, because only some are reported.
         self.queues
             .sort_by_key(|it| std::cmp::Reverse(it.ready + it.dead));
 
@@ -149,7 +149,8 @@ impl Sources {
             "leaving" => shared.drain.report("leaving").await,
             _ => None,
         };
-        // This wait is part of each restart with long jobs, and its end loses nothing.
+        // Waiting for jobs is normal in a restart with long jobs, and a timeout loses nothing if
+        // the jobs continue.
         let drain = drain.filter(|it| it.waits_for != RUNNING_JOBS || !self.do_jobs_continue);
         let mut refusals = shared.events.refusals().current(Instant::now());
         self.denials
@@ -198,7 +199,7 @@ impl Sources {
     }
 }
 
-/// A starting node may not have announced its edition yet.
+/// The ready members, grouped by edition. A starting node may not have announced its edition yet.
 fn editions(view: &View) -> BTreeMap<u8, Vec<String>> {
     let members = view.membership.members.iter().map(|it| &it.member);
     let mut editions = BTreeMap::<u8, Vec<String>>::new();
@@ -240,7 +241,8 @@ pub(super) async fn catalogue() -> Json<BTreeMap<&'static str, Vec<Entry>>> {
     Json([("findings", KINDS.iter().map(|it| it.entry()).collect())].into())
 }
 
-/// Each finding always has a series without a subject, so that 0 differs from no data.
+/// Exports the findings as a metric. Each kind always has a series without a subject, so that 0
+/// differs from no data.
 pub(super) fn copy_metric(metrics: &Metrics, found: &[Finding], shows_chosen: bool) {
     metrics.clear(&FINDING);
     for kind in KINDS.iter().filter(|it| it.source == Source::Node) {
@@ -257,7 +259,8 @@ pub(super) fn copy_metric(metrics: &Metrics, found: &[Finding], shows_chosen: bo
     }
 }
 
-/// Each entry of `mute` always has a series, because some alerts come from PromQL alone.
+/// Exports the muted findings. Each entry of `mute` always has a series, because some alerts are
+/// computed in PromQL alone.
 pub(super) fn copy_muted(shared: &Shared, found: &[Finding], shows_chosen: bool) {
     let is_named = |kind: &Kind| {
         let is_public = kind.about.is_label() && !kind.about.is_chosen();

@@ -1,5 +1,5 @@
-//! Totals of the traffic on links, by the name of the peer. A restarted node is a new peer for the
-//! core, whose counters begin at 0, but keeps its name.
+//! Totals of the traffic on links, by the name of the peer. A restarted node keeps its name, but
+//! the core sees a new peer whose counters start at 0.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -34,7 +34,7 @@ impl Total {
 }
 
 impl LinkTotals {
-    /// Adds the traffic since the last call. `names` has all known members; others are forgotten.
+    /// Adds the traffic since the last call. Members that are not in `names` are forgotten.
     pub(super) fn update(&mut self, peers: &[PeerStats], names: &HashMap<u64, &str>) {
         // A node that is considered dead has no link, and may return with its old counters.
         self.seen.retain(|peer, _| names.contains_key(&peer.0));
@@ -94,7 +94,7 @@ mod tests {
         links.update(&[peer(1, 7, 2)], &HashMap::from([(1, "b")]));
         links.update(&[peer(2, 3, 1)], &HashMap::from([(2, "b")]));
         assert_eq!(totals(&links), [("b", 10, 3)]);
-        // While one process takes over from the other both are there.
+        // While one process takes over from the other, both are members.
         let both = HashMap::from([(2, "b"), (3, "b")]);
         links.update(&[peer(2, 4, 1), peer(3, 1, 1)], &both);
         assert_eq!(totals(&links), [("b", 12, 4)]);
@@ -108,7 +108,7 @@ mod tests {
         links.update(&[], &names);
         links.update(&[peer(1, 6, 2)], &names);
         assert_eq!(totals(&links), [("b", 6, 2)]);
-        // This time the core had forgotten it.
+        // This time, the core had forgotten the peer.
         links.update(&[], &names);
         links.update(&[peer(1, 3, 1)], &names);
         assert_eq!(totals(&links), [("b", 9, 3)]);

@@ -85,7 +85,7 @@ pub(super) async fn metrics(
     })
 }
 
-/// How many characters of a key of the mesh are shown.
+/// How many characters of a mesh key are shown.
 const KEY_CHARS: usize = 8;
 
 fn without_chosen(text: &[u8]) -> Vec<u8> {

@@ -38,16 +38,17 @@ use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HTTP_PERMITS, HttpConnection, 
 use crate::listen::canonical;
 use crate::zmtp::{CloseReason, Io};
 
-/// How many HTTP connections are served at the same time. Others wait. Those that send or receive
-/// messages do not count.
+/// How many HTTP connections are served at the same time. Further connections wait. Connections
+/// that send or receive messages do not count.
 const CONNECTIONS: usize = 256;
 
-/// If others wait, the least recently used connection is closed after this time. Otherwise, idle
-/// ones and streams could keep them waiting until they give up.
+/// If connections are waiting for a slot, the least recently used connection is closed after this
+/// time. Otherwise idle connections and streams could keep them waiting until they give up.
 const LEAST_TIME: Duration = Duration::from_millis(500);
 
-/// How long a connection stays open after a request. Its client must be the one that closes it, or
-/// a request can cross the close. The most patient load balancers wait for 600 s.
+/// How long a connection stays open after a request. The client must close first, or its next
+/// request could cross the node's close. The most patient load balancers keep a connection for 600
+/// s.
 const KEEP_ALIVE: Duration = Duration::from_secs(620);
 
 /// A connection that waits for a slot.
@@ -93,13 +94,15 @@ pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {
     let _ = permits.acquire_many(CONNECTIONS as u32).await;
 }
 
-/// Passes connections on. Those with TLS follow after their handshake, which needs no slot.
+/// Opens connections and passes them on. A TLS connection is passed on after its handshake, which
+/// needs no slot.
 async fn open_all(
     shared: Arc<Shared>,
     mut connections: mpsc::Receiver<HttpConnection>,
     opened: mpsc::Sender<Opened>,
 ) {
-    // Stalled handshakes must leave room, so the oldest one ends if there are too many.
+    // Stalled handshakes must not crowd out new clients, so the oldest is aborted if there are too
+    // many.
     let mut ordinary = VecDeque::new();
     let mut reserved = VecDeque::new();
     while let Some(connection) = connections.recv().await {
@@ -233,7 +236,7 @@ async fn connection(
     shared: &Shared,
     connection: Option<&Arc<Connection>>,
 ) -> Result<(), String> {
-    // The few connections for observing a full node must soon be free again.
+    // A full node reserves only a few connections for monitoring, so they must be freed quickly.
     let is_kept = connection.is_some_and(|it| !it.permit.is_reserved);
     let mut builder = http1::Builder::new();
     builder
@@ -278,15 +281,15 @@ async fn connection(
         }
     };
     match result {
-        // The connection was kept alive for another request that did not come, or its page was
-        // closed.
+        // Not an error: the connection was kept alive for a request that never came, or its web
+        // page was closed.
         Err(error) if answered.load(Ordering::Relaxed) && !error.is_parse() => Ok(()),
         result => result.map_err(|error| error.to_string()),
     }
 }
 
-/// Counts a complete body against the budget, and keeps `due` until the body is written. A streamed
-/// body counts its sources itself.
+/// Counts a complete body against the budget, and holds the `due` lock until the body is written. A
+/// streamed body does its own counting.
 fn watched(
     mut response: Response,
     connection: Option<Arc<Connection>>,

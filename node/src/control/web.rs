@@ -1,5 +1,5 @@
-//! Messages over HTTP and WebSocket. Each such client gets an ordinary session on the data thread,
-//! and a task here translates between its protocol and ZMTP frames.
+//! Messages over HTTP and WebSocket. Each web client gets an ordinary session on the data thread,
+//! and a task here translates between the client's protocol and ZMTP frames.
 
 mod events;
 mod follow;
@@ -46,23 +46,23 @@ use crate::zmtp::frames::FrameLimits;
 use crate::zmtp::local::unread::Unread;
 use crate::zmtp::local::{self, Reader, Writer};
 
-/// How long a client may take to read the rest after the end of its session.
+/// How long a client may take to read the remaining data after its session has ended.
 const LINGER: Duration = Duration::from_secs(30);
 
 /// How many new clients may wait for the data thread.
 const BACKLOG: usize = 256;
 
-/// A subscriber can hold so many messages: one in its session, one on the way, one at its socket.
+/// A subscriber can hold this many messages: one in its session, one in transit, one at its socket.
 const MESSAGES_UNDER_WAY: usize = 3;
 
 /// A page of values can have this size, however small the messages are.
 pub(super) const LARGE_ANSWER_BYTES: usize = 12 << 20;
 
-/// How long a large answer waits for room, and how often it looks.
+/// How long a large answer waits for room, and how often it checks.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(20);
 const ROOM_TICK: Duration = Duration::from_millis(20);
 
-/// Meanwhile, clients that have read nothing for this long lose their connections.
+/// While an answer waits for room, clients that have read nothing for this long are disconnected.
 const STALLED: Duration = Duration::from_secs(3);
 
 /// What all web clients share.
@@ -73,7 +73,7 @@ pub(crate) struct Web {
     pub(super) unread: Arc<Unread>,
     uploads: Uploads,
     tails: Tails,
-    /// The large answers that are being gathered, and are not counted yet.
+    /// Limits the large answers that are still being gathered, which the budget does not count yet.
     gathering: Semaphore,
     searches: Semaphore,
 }
@@ -96,7 +96,7 @@ struct Session {
 pub(super) struct Failure(StatusCode, String, String);
 
 impl Web {
-    /// Also returns the end for the data thread.
+    /// Also returns the channel on which the data thread receives new clients.
     pub(crate) fn new(limits: &Limits) -> (Self, mpsc::Receiver<WebArrival>) {
         let (sessions, clients) = mpsc::channel(BACKLOG);
         let largest = limits.max_message_bytes.max(LARGE_ANSWER_BYTES);
@@ -119,8 +119,8 @@ impl Web {
         [unread, self.uploads.usage()]
     }
 
-    /// Waits for other searches. Its answer is small, so it neither waits for clients that do not
-    /// read, nor closes them.
+    /// Waits until a search may run. A search has a small answer, so it neither waits for stalled
+    /// clients nor disconnects them.
     pub(super) async fn room_for_search(&self) -> Option<SemaphorePermit<'_>> {
         let room = tokio::time::timeout(ROOM_TIMEOUT, self.searches.acquire());
         room.await.ok()?.ok()
@@ -176,7 +176,7 @@ fn check_parameters(uri: &Uri, known: &[&str]) -> Result<(), Failure> {
     check_repeated_parameters(uri, known, &[])
 }
 
-/// The same, but the parameters in `lists` may be repeated.
+/// Like [`check_parameters`], but the parameters in `lists` may be repeated.
 fn check_repeated_parameters(uri: &Uri, known: &[&str], lists: &[&str]) -> Result<(), Failure> {
     // Libraries add `_` with a changing value, to get past caches.
     let is_known = |name: &str| ["token", "_"].contains(&name) || known.contains(&name);
@@ -206,7 +206,7 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 }
 
 impl Caller {
-    /// Takes one of `max-connections`.
+    /// Counts the connection against `max-connections`. Fails if the node is full.
     fn enter(&self, shared: &Shared) -> Result<(), Refusal> {
         if self.connection.become_client() {
             return Ok(());
@@ -242,11 +242,11 @@ impl Caller {
             socket,
             answer,
         };
-
         let arrival = WebArrival::Client(Box::new(client));
         // If the data thread has ended, there is no answer.
         drop(shared.web.sessions.send(arrival).await);
         let admitted = answered.await.map_err(|_| CloseReason::Leaving)??;
+
         if protocol != WebProtocol::Post {
             let closed = writer.closed();
             self.close_if(async {
@@ -263,7 +263,8 @@ impl Caller {
         })
     }
 
-    /// Closes the connection if this comes true. A client that does not read would keep it.
+    /// Closes the connection if `is_due` resolves to true. Otherwise a client that does not read
+    /// could keep the connection open.
     fn close_if(&self, is_due: impl Future<Output = bool> + Send + 'static) {
         let socket = self.connection.socket.clone();
         tokio::spawn(async move {
@@ -279,7 +280,7 @@ impl Failure {
         Self::of_code("bad_request", text.into())
     }
 
-    /// An error of the mesh, as `$zmesh.error` has it.
+    /// Converts an error code of the mesh, as in `$zmesh.error`.
     fn of_code(code: &str, text: String) -> Self {
         let status = match code {
             "bad_request" => StatusCode::BAD_REQUEST,

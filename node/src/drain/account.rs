@@ -52,7 +52,7 @@ impl Remaining {
         let before = before.unwrap_or(self.dropped);
         let dropped = DropReason::ALL.into_iter().filter_map(|(name, reason)| {
             let count = self.dropped[reason as usize] - before[reason as usize];
-            // Messages that were refused anyway are not a result of the drain.
+            // Messages that would have been refused anyway are not a result of the drain.
             let refused = matches!(reason, DropReason::Reserved | DropReason::OverLimit);
             (count > 0 && !refused).then(|| (name.to_string(), count))
         });
@@ -76,9 +76,9 @@ impl Remaining {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Unread {
     messages: u64,
-    /// The senders whose messages the node has not read.
+    /// How many senders still have messages that the node has not read.
     senders: usize,
-    /// Some of it has waited since before the drain.
+    /// Whether some of the unread data has waited since before the drain.
     pub(super) has_backlog: bool,
 }
 
@@ -127,8 +127,8 @@ pub(super) fn waits_for(driver: &Driver) -> String {
     }
 }
 
-/// Waiting messages for clients: the total, and for each client, sorted by bytes in descending
-/// order. A client whose last data are still in the system's buffer is listed without messages.
+/// The messages that wait for clients: the total, and the amount per client, largest first. A
+/// client whose last data is still in the kernel's buffer is listed with no messages.
 fn waiting_clients(driver: &Driver) -> (Amount, Vec<report::DrainClient>) {
     let clients = driver.clients.borrow();
     let waiting = clients.iter().filter_map(|(id, info)| {
@@ -226,7 +226,8 @@ fn by_reason(report: &report::Drain) -> String {
     reasons.join(", ")
 }
 
-/// Logs the clients and nodes that a drain waits for, or has stopped waiting for if `gave_up`.
+/// Logs the clients and nodes that a drain is waiting for. With `gave_up`, warns that the drain has
+/// stopped waiting for them.
 pub(super) fn log_waiting(report: &report::Drain, gave_up: bool) {
     for client in report.clients.iter().take(NAMED) {
         let Amount { messages, bytes } = client.queued;
@@ -289,7 +290,7 @@ pub(super) fn lost_disk_text(report: &report::Drain) -> String {
     )
 }
 
-/// What decides the fate of the data that a drain has left.
+/// The facts that decide what happens to the data that a drain has left behind.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Circumstances {
     has_disk: bool,
@@ -399,7 +400,7 @@ pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances)
     )
 }
 
-/// A number with a noun:
+/// A number with a noun, such as `1 task` or `2 tasks`.
 fn counted(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

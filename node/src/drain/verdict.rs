@@ -38,17 +38,18 @@ impl Ending {
         })
     }
 
-    /// Judges the drain, and leaves in its `report` only the tasks and topics that are at risk.
+    /// Judges the drain, and reduces the tasks and topics in `report` to those that are at risk.
     pub(super) fn judge(self, report: &mut report::Drain) -> Verdict {
-        // The last step has found all data safe. If another node has left since, this one has taken
-        // up its parked copies again, and these stay on its disk.
+        // The last step has confirmed that all data is safe. If another node has left since, this
+        // node has reactivated its parked copies, but they stay on its disk.
         if self.is_complete && self.has_intact_disk && !self.is_disk_lost {
             report.tasks = 0;
             report.topics = 0;
         }
         let is_done = self.is_complete && !self.has_backlog || is_nothing_left(report);
 
-        // Without another node, nobody can take tasks and values, however long this one waits.
+        // Without another node, nobody can take over tasks and values, however long this node
+        // waits.
         let is_stranded = report.tasks > 0 || self.is_alone && report.topics > 0;
         report.topics = report.topics.max(self.abandoned_topics as u64);
 
@@ -74,7 +75,8 @@ fn is_nothing_left(report: &report::Drain) -> bool {
 mod tests {
     use super::*;
 
-    /// The verdict on a complete drain with a disk and 7 tasks, and the tasks that it reports.
+    /// Judges a complete drain with a disk and 7 tasks, after applying `change`. Returns the
+    /// verdict and the reported tasks.
     fn judge(change: fn(&mut Ending)) -> (Verdict, u64) {
         let mut ending = Ending {
             is_complete: true,

@@ -1,6 +1,7 @@
 //! Defines every finding: its name, level, remedy and alert.
 //!
-//! `chaos-tests alerts` generates the alerts from it. Each needs a section in docs/runbook.md.
+//! `chaos-tests alerts` generates the alerts from this catalogue. Each alert needs a section in
+//! docs/runbook.md.
 
 #![allow(missing_docs, reason = "the title of each finding documents it")]
 
@@ -19,7 +20,8 @@ pub use self::queues::*;
 pub use self::settings::*;
 use super::Kind;
 
-/// The parts of `zmesh check`, in the order of its output. Only minor findings have others.
+/// The parts of `zmesh check`, in the order of its output. Only minor findings may name a check
+/// that is not listed here.
 pub const CHECKS: [&str; 16] = [
     "node",
     "members",
@@ -39,7 +41,8 @@ pub const CHECKS: [&str; 16] = [
     "edges",
 ];
 
-/// Every finding. Among those of one level, that comes first whose remedy must be first.
+/// Every finding. Within a level, findings are in the order in which their remedies should be
+/// applied.
 pub const KINDS: &[Kind] = &[
     DATA_MISSING,
     MEMBER_DEAD,
@@ -135,7 +138,7 @@ pub const KINDS: &[Kind] = &[
     UPLINK_MISSING,
 ];
 
-/// The finding of this name, unless it comes from a later version.
+/// The finding with this name, or `None` if it comes from a later version.
 pub fn named(name: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|it| it.name == name)
 }

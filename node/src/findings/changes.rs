@@ -13,8 +13,9 @@ const LOST: [&str; 3] = ["unreachable", "passed_over", "interest_unknown"];
 /// The drop reason of messages queued for a client that disconnected, which is normal.
 const ORDINARY: &str = "subscriber_gone";
 
-/// The findings of both snapshots, as the second describes them, and the losses between them. With
-/// an expected number of members, that number counts instead of the dead ones.
+/// The findings that appear in both snapshots, as the second describes them, plus the losses
+/// between the snapshots. If an expected number of `members` is given, the member count is checked
+/// instead of reporting dead members.
 pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding> {
     let [before, mut found] = [first, second].map(|mesh| {
         let mut found = shown(mesh);
@@ -23,7 +24,8 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
         found
     });
 
-    // One finding can follow another with the same cause, as a dead member follows a suspect one.
+    // Match by cause, because one finding can turn into another, as when a suspect member becomes
+    // dead.
     let causes = BTreeSet::from_iter(before.iter().map(|it| (&it.check, &it.subject)));
     // An OK lets the operator stop the next node. So a move counts until its node reports the end.
     let is_move = |it: &Finding| [DATA_MOVING.name, MOVE_STUCK.name].contains(&&*it.name);
@@ -90,8 +92,8 @@ pub fn between(first: &Mesh, second: &Mesh) -> Vec<Finding> {
 pub fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u64> {
     let mut dropped = BTreeMap::new();
     for now in overviews(second).map(|it| &it.node) {
-        // A node that did not answer the first time has counted since its start, so its drops may
-        // be old.
+        // Skip a node that did not answer the first time. It counts since its start, so its drops
+        // may be old.
         let Some(before) = overviews(first).find(|it| it.node.name == now.name) else {
             continue;
         };
@@ -105,7 +107,8 @@ pub fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u64> {
     dropped
 }
 
-/// A counter that fell belongs to a new process.
+/// The increase of a counter. A counter that has fallen belongs to a new process, which started at
+/// 0.
 fn risen(before: u64, now: u64) -> u64 {
     now.checked_sub(before).unwrap_or(now)
 }

@@ -1,4 +1,5 @@
-//! Demands a decision for each counter: a finding reports what it counts, or it counts no loss.
+//! Requires a decision for each counter: either a finding reports what it counts, or it counts no
+//! loss.
 
 use super::Kind;
 use super::catalogue::*;
@@ -36,7 +37,7 @@ const REPORTED: &[(&str, &[Kind])] = &[
     ("uplink_overflow", &[OUTBOX_FULL]),
 ];
 
-/// The other counters, by the reason why they need no finding of their own.
+/// The other counters, grouped by the reason why they need no finding.
 const EXCUSED: &[(&str, &str)] = &[
     (
         "it counts work that was done",

@@ -1,5 +1,5 @@
-//! Remembers for some minutes when a node's counters of drops have risen. Otherwise an operator who
-//! looks just after a loss would see nothing of it.
+//! Remembers for some minutes when a node's drop counters have risen. Otherwise an operator who
+//! looks just after a loss would not see it.
 
 use std::time::Duration;
 
@@ -30,16 +30,16 @@ pub(crate) enum Cause {
 pub(crate) struct Counter {
     pub(crate) cause: Cause,
     pub(crate) total: u64,
-    /// The last topic that was hit, if it is known.
+    /// The last affected topic, if it is known.
     pub(crate) example: String,
 }
 
-/// Drops that have followed each other without a pause of [`REPORTED_FOR`].
+/// A run of drops, with less than [`REPORTED_FOR`] between any two in a row.
 #[derive(Clone, Debug)]
 pub(crate) struct RecentDrop {
     pub(crate) counter: Counter,
     pub(crate) count: u64,
-    /// The time since the last of them.
+    /// The time since the last drop.
     pub(crate) ago: Duration,
 }
 
@@ -52,13 +52,13 @@ pub(crate) struct DropHistory {
 #[derive(Debug)]
 struct Rise {
     counter: Counter,
-    /// The total before these drops.
+    /// The counter's total before this run of drops.
     from: u64,
     at: Time,
 }
 
 impl Cause {
-    /// The subject of its finding.
+    /// The subject of the finding for this cause.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Message(reason) => reason.name(),
@@ -98,10 +98,10 @@ impl DropHistory {
 
     pub(crate) fn recent(&self, now: Time) -> Vec<RecentDrop> {
         let recent = self.rises.iter().filter(|it| now < it.at + REPORTED_FOR);
-        Vec::from_iter(recent.map(|it| RecentDrop {
-            counter: it.counter.clone(),
-            count: it.counter.total - it.from,
-            ago: now.saturating_sub(it.at),
+        Vec::from_iter(recent.map(|rise| RecentDrop {
+            counter: rise.counter.clone(),
+            count: rise.counter.total - rise.from,
+            ago: now.saturating_sub(rise.at),
         }))
     }
 }

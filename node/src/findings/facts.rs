@@ -23,60 +23,61 @@ pub(crate) struct Facts<'a> {
     pub(crate) members: &'a [Member],
     pub(crate) differences: &'a [Difference],
     pub(crate) edges: &'a Edges,
-    /// The queues that it owns.
+    /// The queues that the node owns.
     pub(crate) queues: &'a [Queue],
     pub(crate) local: &'a Local,
 }
 
-/// What is in no report. For a node of 0.2.0, it is empty.
+/// The facts that no report contains. They are empty for a node of 0.2.0.
 #[derive(Debug, Default)]
 pub(crate) struct Local {
     pub(crate) refusals: Vec<Refusal>,
     pub(crate) failing: Vec<Failing>,
     pub(crate) links: Vec<Signal>,
-    /// Set while it is leaving.
+    /// Set while the node is leaving.
     pub(crate) drain: Option<Drain>,
-    /// Why its last reload was refused.
+    /// Why the last reload was refused.
     pub(crate) refused_reload: Option<String>,
     pub(crate) configured: Configured,
     /// The live members by the edition of their settings.
     pub(crate) editions: BTreeMap<u8, Vec<String>>,
     pub(crate) has_peer_with_disk: bool,
-    /// The members and the edges whose data is gone, and may have had no other copy.
+    /// The members and the edges that have lost data which may have had no other copy.
     pub(crate) emptied: Vec<String>,
     pub(crate) emptied_edges: Vec<String>,
     /// The edges whose outbox has lately been full.
     pub(crate) overflowed_edges: Vec<String>,
-    /// The members that have returned with a new folder, and whose loss is unlikely.
+    /// The members that have returned with a new data folder, but have probably lost nothing.
     pub(crate) replaced: Vec<String>,
-    /// The members that have returned with outdated folders, if they are several.
+    /// The members that have returned with outdated folders, if there are several.
     pub(crate) outdated: Vec<String>,
     /// The members that have not returned since the whole mesh restarted, if no data is missing.
     pub(crate) unreturned: Vec<String>,
     /// No other node can have a replica.
     pub(crate) is_alone: bool,
-    /// It has `min-copies = 2`.
+    /// The node has `min-copies = 2`.
     pub(crate) needs_replica: bool,
-    /// The members that its deliveries have awaited for long, since it was away.
+    /// After an absence, this node delivers no tasks until these members say which tasks are
+    /// finished. Only overdue members are listed.
     pub(crate) overdue_news: Vec<String>,
-    /// Its idempotency keys nearly fill their budget.
+    /// The node's idempotency keys nearly fill their budget.
     pub(crate) slows_writes: bool,
     pub(crate) drops_tombstones: bool,
     /// The queues that have dropped tasks lately, why, and how many.
     pub(crate) drops: Vec<(String, DropReason, u64)>,
-    /// The other data that it has dropped lately.
+    /// The other data that the node has dropped recently.
     pub(crate) recent_drops: Vec<RecentDrop>,
-    /// The queues that have long committed none of its tasks, and for how long.
+    /// The queues that have committed none of this node's tasks for a long time, and for how long.
     pub(crate) waiting_pushes: Vec<(String, Duration)>,
-    /// The requests without a deadline that have long waited, at most one for each service.
+    /// The requests without a deadline that have waited for a long time; at most one per service.
     pub(crate) waiting_requests: Vec<WaitingRequest>,
-    /// One of its clients that subscribe with a wildcard.
+    /// An example of a client that subscribes with a wildcard.
     pub(crate) wildcard: Option<Wildcard>,
-    /// Some of the queues that it refuses, because it has too many.
+    /// Some of the queues that the node refuses because it has too many queues.
     pub(crate) refused_queues: Vec<String>,
     /// The prefixes that have lost their `keep` rule, and the time until their values are erased.
     pub(crate) values_without_rule: Vec<(String, Time)>,
-    /// The queues of the groups whose absence has ended.
+    /// The queues of the groups whose allowed absence has run out.
     pub(crate) expired_groups: Vec<String>,
     /// The queues and groups whose programs keep ending soon after their start, and how often.
     pub(crate) early_ends: Vec<(String, u64)>,
@@ -107,9 +108,9 @@ impl Configured {
 pub(crate) struct Signal {
     pub(crate) peer: String,
     pub(crate) pending_bytes: u64,
-    /// In how many of the last 30 seconds each of its two connections has lost packets, in sum.
+    /// In how many of the last 30 seconds the link lost packets, summed over its two connections.
     pub(crate) lossy_seconds: u32,
-    /// It has lost them while it sent as fast as it could.
+    /// Whether the link lost these packets while sending as fast as it could.
     pub(crate) is_congested: bool,
 }
 

@@ -10,36 +10,36 @@ use super::{Finding, Level};
 /// One entry of the catalogue.
 #[derive(Clone, Copy, Debug)]
 pub struct Kind {
-    /// Its name in JSON and in the metric.
+    /// The finding's name in JSON and in the metric.
     pub name: &'static str,
-    /// How bad it is.
+    /// How serious the finding is.
     pub level: Level,
-    /// The part of `zmesh check` that it belongs to.
+    /// The part of `zmesh check` that the finding belongs to.
     pub check: &'static str,
-    /// What its subject is.
+    /// What kind of thing the subject is.
     pub about: About,
-    /// Who can know it.
+    /// Who can detect the finding.
     pub source: Source,
     /// What is wrong, without the details of one case.
     pub title: &'static str,
     /// What to do, unless a case has better advice.
     pub remedy: &'static str,
-    /// Its alert, whose name is also that of its section in the runbook.
+    /// The alert, whose name is also the title of its section in the runbook.
     pub alert: Alert,
 }
 
 /// The subject of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum About {
-    /// The node that reports it.
+    /// The reporting node.
     Node,
-    /// The other end of one of that node's links.
+    /// The other end of a link of the reporting node.
     Peer,
-    /// Why that node refuses clients, or has dropped data.
+    /// Why the reporting node refuses clients, or has dropped data.
     Reason,
-    /// An endpoint of that node.
+    /// An endpoint of the reporting node.
     Endpoint,
-    /// A member, whichever node reports it.
+    /// A member, no matter which node reports the finding.
     Member,
     /// A work queue or a group.
     Queue,
@@ -51,41 +51,42 @@ pub enum About {
     Mesh,
 }
 
-/// Who can know a finding.
+/// Who can detect a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Source {
-    /// A node, by itself. It is in the metric, and its alert is generated.
+    /// A single node detects the finding and exports it in the metric. Its alert is generated.
     Node,
-    /// Only somebody who asks several nodes, or asks twice. Its alert is written in PromQL.
+    /// Detecting the finding takes several nodes, or two snapshots. Its alert is written by hand in
+    /// PromQL.
     Mesh,
 }
 
 /// An alert of Prometheus.
 #[derive(Clone, Copy, Debug)]
 pub struct Alert {
-    /// Its name. Related findings share one.
+    /// The alert's name. Related findings share an alert.
     pub name: &'static str,
-    /// How urgent it is.
+    /// How urgent the alert is.
     pub severity: Severity,
-    /// How long the finding must last.
+    /// How long the finding must last before the alert fires.
     pub after: Duration,
-    /// How long it goes on firing after the finding has ended.
+    /// How long the alert keeps firing after the finding has ended.
     pub outlasts: Duration,
-    /// Gaps up to this long do not end it, for findings that come and go.
+    /// For findings that come and go: gaps up to this long do not end the alert.
     pub bridges: Duration,
     /// What follows `unless` in PromQL, for cases that another alert covers.
     pub unless: Option<&'static str>,
-    /// The value of its label `reason`, if that is not the subject.
+    /// The value of the alert's label `reason`, if it differs from the subject.
     pub reason: Option<&'static str>,
 }
 
 /// How urgent an alert is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// It needs somebody now.
+    /// Somebody must act now.
     Page,
-    /// It can wait for working hours.
+    /// The alert can wait for working hours.
     Ticket,
 }
 
@@ -155,13 +156,14 @@ impl Kind {
         self
     }
 
-    /// No node can know it by itself. This alert is written by hand.
+    /// Marks a finding that no single node can detect. Its alert is written by hand.
     pub(super) const fn in_promql(mut self, alert: &'static str) -> Self {
         self.source = Source::Mesh;
         self.ticket(alert, 0)
     }
 
-    /// One case of it. [`super::of_node`] and [`super::of_mesh`] add the node that reports it.
+    /// Creates one case of this finding. [`super::of_node`] and [`super::of_mesh`] fill in the
+    /// reporting node.
     pub fn found(&self, subject: &str, text: impl AsRef<str>) -> Finding {
         Finding {
             name: self.name.into(),
@@ -193,7 +195,8 @@ impl Kind {
 }
 
 impl Finding {
-    /// Notes the client that it concerns, so that an answer about the mesh can name its program.
+    /// Records which client the finding concerns, so that an answer about the mesh can name the
+    /// client's program.
     pub(super) fn concerning(self, node: &str, client: u64) -> Self {
         let client = Some((node.into(), client));
         Self { client, ..self }
@@ -207,7 +210,7 @@ impl Finding {
 }
 
 impl About {
-    /// Whether the same subject at two nodes makes two findings.
+    /// Whether the same subject, reported by two nodes, counts as two findings.
     pub fn is_of_one_node(self) -> bool {
         matches!(
             self,
@@ -215,7 +218,7 @@ impl About {
         )
     }
 
-    /// Whether the subject may be the value of a label.
+    /// Whether the subject may be used as the value of a metric label.
     pub(crate) fn is_label(self) -> bool {
         !matches!(self, Self::Node | Self::Endpoint | Self::Mesh)
     }

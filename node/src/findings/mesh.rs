@@ -11,7 +11,8 @@ use crate::report::current::{Mesh, Overview};
 /// The database rounds rows up to a power of two, and its file can double at once.
 const DISK_BYTES_PER_BYTE: u64 = 2;
 
-/// The findings that the answering node has united, or for one of 0.2.0, would have.
+/// The merged findings from the answering node. A node of 0.2.0 sends none, so they are computed
+/// here instead.
 pub fn shown(mesh: &Mesh) -> Vec<Finding> {
     mesh.findings.clone().unwrap_or_else(|| of_mesh(mesh))
 }
@@ -26,7 +27,8 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
     found.iter_mut().for_each(|it| it.node = mesh.node.clone());
     mute::apply(&mesh.mutes, &mut found);
 
-    // Of equal findings, the first stays. Only the node that dials knows why an uplink fails.
+    // Of equal findings, the first is kept. So nodes with an uplink error go first, because only
+    // the dialing node knows why an uplink fails.
     let mut nodes = Vec::from_iter(overviews(mesh));
     let has_error = |it: &Overview| it.uplink.as_ref().is_some_and(|it| it.last_error.is_some());
     nodes.sort_by_key(|it| (!has_error(it), it.node.name != mesh.node));
@@ -46,7 +48,8 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
     found
 }
 
-/// A full queue explains why its pushes wait, even if an operator has muted that.
+/// Removes `pushes_wait` where another finding explains it. A full queue counts as an explanation
+/// even if that finding is muted.
 fn remove_explained_pushes(found: &mut Vec<Finding>) {
     let is_cause = |name: &str| CAUSES_OF_WAITING_PUSHES.split('|').any(|it| it == name);
     let has_cause = found.iter().any(|it| !it.muted && is_cause(&it.name));
@@ -55,13 +58,13 @@ fn remove_explained_pushes(found: &mut Vec<Finding>) {
     found.retain(|it| it.name != PUSHES_WAIT.name || !has_cause && !full.contains(&it.subject));
 }
 
-/// Sorts the worst to the front and the muted to the end, and otherwise as the catalogue does.
+/// Sorts the worst findings first and muted findings last. Ties follow the order of the catalogue.
 pub fn sort(findings: &mut [Finding]) {
     let position = |name: &str| KINDS.iter().position(|it| it.name == name);
     findings.sort_by_cached_key(|it| (it.muted, Reverse(it.level), position(&it.name)));
 }
 
-/// The name of the finding of which this one is a milder form, or else its own name.
+/// The name of the more severe form of a finding, or the same name if there is none.
 pub(super) fn worst_form(name: &str) -> &str {
     let is = |kinds: &[super::Kind]| kinds.iter().any(|it| it.name == name);
     match () {
@@ -73,7 +76,8 @@ pub(super) fn worst_form(name: &str) -> &str {
     }
 }
 
-/// What equal findings of several nodes share. A milder form of a finding counts as equal.
+/// The key by which findings of several nodes are deduplicated. A milder form of a finding has the
+/// same key.
 fn identity(finding: &Finding) -> (String, String, String) {
     let name = worst_form(&finding.name);
     let is_of_one_node = catalogue::named(name).is_none_or(|it| it.about.is_of_one_node());
@@ -81,7 +85,8 @@ fn identity(finding: &Finding) -> (String, String, String) {
     (name.into(), finding.subject.clone(), node.into())
 }
 
-/// Commands also ask edges of 0.2.0, which report no findings, but most of their facts.
+/// Computes the findings of a node of 0.2.0 from its overview. Commands still query edges of that
+/// release, which report no findings, but most of the facts.
 fn of_released_node(mesh: &Mesh, overview: &Overview) -> Vec<Finding> {
     let own = mesh
         .queues
@@ -114,7 +119,8 @@ pub fn living(mesh: &Mesh) -> u64 {
         .count() as u64
 }
 
-/// Nodes by their view. A leaving node still has a view, although no view contains it.
+/// The nodes, grouped by their view. A leaving node still has a view, although no view contains
+/// that node.
 pub fn by_view(mesh: &Mesh) -> BTreeMap<&str, Vec<&str>> {
     let mut views: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for Overview { node, .. } in overviews(mesh) {
@@ -125,13 +131,13 @@ pub fn by_view(mesh: &Mesh) -> BTreeMap<&str, Vec<&str>> {
 
 fn silent(mesh: &Mesh) -> Vec<Finding> {
     let asker = &mesh.node;
-    let mut found = Vec::from_iter(mesh.nodes.iter().filter_map(|it| {
+    let mut found = Vec::from_iter(mesh.nodes.iter().filter_map(|node| {
         let text = format!(
             "{} does not answer {asker}: {}",
-            it.name,
-            it.error.as_ref()?
+            node.name,
+            node.error.as_ref()?
         );
-        Some(NODE_SILENT.found(&it.name, text))
+        Some(NODE_SILENT.found(&node.name, text))
     }));
     // One fault at the asking node is more likely than one at each of the others.
     if found.len() > 1 && found.len() + 1 == mesh.nodes.len() {
@@ -153,7 +159,8 @@ fn views(mesh: &Mesh) -> Option<Finding> {
         .then(|| VIEWS_DIFFER.found("", format!("views differ: {}", sides.join(" / "))))
 }
 
-/// The total, if so many queues lack workers that lists leave some out.
+/// A finding with the total of unattended tasks, if so many queues lack workers that lists would
+/// leave some out.
 fn unattended(mesh: &Mesh, found: &[Finding]) -> Option<Finding> {
     const MANY: usize = 5;
     found
@@ -174,14 +181,14 @@ fn missing_uplink(mesh: &Mesh) -> Option<Finding> {
     (has.len() > 1).then(|| UPLINK_MISSING.found("settings", "only some nodes have an uplink"))
 }
 
-/// The owners whose tasks or values fit now, but would not after the loss of another one.
+/// The owners whose tasks or values fit now, but would not fit after the loss of another owner.
 fn no_room(mesh: &Mesh) -> Vec<Finding> {
     let is_owner = |name: &str| mesh.members.iter().any(|it| it.in_view && it.name == name);
     let owners = Vec::from_iter(overviews(mesh).filter(|it| is_owner(&it.node.name)));
     let tasks = Vec::from_iter(owners.iter().map(|it| it.tasks_bytes));
     let values = Vec::from_iter(owners.iter().map(|it| it.kept.bytes));
-    let found = owners.iter().enumerate().filter_map(|(index, it)| {
-        let name = &it.node.name;
+    let found = owners.iter().enumerate().filter_map(|(index, owner)| {
+        let name = &owner.node.name;
         let warn = |now: u64, later: u64, limit: u64, what: &str, setting: &str| {
             let size = bytes(later);
             let text =
@@ -192,19 +199,19 @@ fn no_room(mesh: &Mesh) -> Vec<Finding> {
         };
 
         let later = tasks_after_a_loss(&tasks, index);
-        let limit = it.tasks_limit_bytes;
+        let limit = owner.tasks_limit_bytes;
         let tasks =
             limit.and_then(|limit| warn(tasks[index], later, limit, "tasks", "tasks-budget"));
         let later = values_after_a_loss(&values, index);
-        let limit = it.kept.limit_bytes;
+        let limit = owner.kept.limit_bytes;
         let values = warn(values[index], later, limit, "last values", "kept-size");
         tasks.or(values).or_else(|| no_room_on_disk(&owners, index))
     });
     found.collect()
 }
 
-/// A restart also moves data, so the next one would fill such a disk. Of two owners, each has
-/// everything already.
+/// Warns if an owner's disk would overflow after the loss of a node. A restart also moves data, so
+/// the next restart would fill that disk. With only two owners, each already stores everything.
 fn no_room_on_disk(owners: &[&Overview], index: usize) -> Option<Finding> {
     let name = &owners[index].node.name;
     let disk = owners[index].disk.as_ref()?;
@@ -229,7 +236,8 @@ fn no_room_on_disk(owners: &[&Overview], index: usize) -> Option<Finding> {
     })
 }
 
-/// Replicas count. A large queue does not spread, so one node can get all tasks of another.
+/// The bytes of tasks that an owner would store after a loss, including replicas. A large queue
+/// cannot be split, so one node can get all tasks of another.
 fn stored_tasks_after_a_loss(sizes: &[u64], index: usize) -> u64 {
     let even = 2 * sizes.iter().sum::<u64>() / (sizes.len() as u64 - 1);
     even.max(sizes[index] + fullest_other(sizes, index))
@@ -240,17 +248,19 @@ fn fullest_other(sizes: &[u64], index: usize) -> u64 {
     others.map(|it| *it.1).max().unwrap_or(0)
 }
 
-/// Assumes that the tasks of the fullest other owner would spread evenly. Replicas use no budget.
+/// The bytes of tasks that an owner would own after a loss, assuming that the tasks of the fullest
+/// other owner spread evenly. Replicas do not count against the budget.
 fn tasks_after_a_loss(sizes: &[u64], index: usize) -> u64 {
     sizes[index].saturating_add(fullest_other(sizes, index) / (sizes.len() as u64 - 1).max(1))
 }
 
-/// Replicas count. So of two owners, each has everything already.
+/// The bytes of values that an owner would hold after a loss, including replicas. With only two
+/// owners, each already holds everything.
 fn values_after_a_loss(sizes: &[u64], index: usize) -> u64 {
     let lost = fullest_other(sizes, index) * u64::from(sizes.len() > 2);
     let all: u64 = sizes.iter().sum();
     let even = (sizes[index] as f64 * (all as f64 / (all - lost).max(1) as f64)) as u64;
-    // A long feed does not spread, but no node gets more than one copy of everything.
+    // A long feed cannot be split, but no node gets more than one copy of everything.
     even.min(all / 2).max(sizes[index])
 }
 

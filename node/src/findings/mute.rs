@@ -4,7 +4,7 @@ use super::catalogue::{self, *};
 use super::mesh::worst_form;
 use super::{About, Finding, Kind, Level};
 
-/// These mean that some nodes were not checked, so muting them could hide other findings.
+/// These findings mean that some nodes were not checked, so muting them could hide other findings.
 const NEVER_MUTED: [Kind; 6] = [
     NODE_SILENT,
     NODE_NOT_READY,
@@ -75,7 +75,8 @@ impl<'a> Mute<'a> {
         entries.iter().filter_map(|it| Self::parse(it).ok())
     }
 
-    /// Other nodes can report another form, which would take the place of the muted finding.
+    /// Whether this entry mutes a finding. It also mutes the milder forms, because another node
+    /// could report such a form in place of the muted finding.
     fn covers(&self, finding: &Finding) -> bool {
         let name = match self.kind.name {
             name if name == DISK_FAILING.name => MEMBER_DISK_FAILING.name,
@@ -86,7 +87,8 @@ impl<'a> Mute<'a> {
     }
 }
 
-/// Marks the muted findings. They also become minor, which older commands understand.
+/// Marks the muted findings. Their level also becomes minor, because older commands understand only
+/// the level.
 pub(super) fn apply(entries: &[String], findings: &mut [Finding]) {
     for mute in Mute::all(entries) {
         for finding in findings.iter_mut().filter(|it| mute.covers(it)) {

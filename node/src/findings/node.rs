@@ -31,9 +31,9 @@ pub(crate) fn of_node(facts: Facts) -> Vec<Finding> {
     mute::apply(&facts.local.configured.mutes, &mut found);
     sort(&mut found);
     let kinds = found.chunk_by(|a, b| a.name == b.name);
-    let reported = |it: &Finding| Finding {
+    let reported = |finding: &Finding| Finding {
         node: facts.name().into(),
-        ..it.clone()
+        ..finding.clone()
     };
     let cases = kinds.flat_map(|it| it.iter().take(MAX_CASES));
     cases.map(reported).collect()

@@ -4,16 +4,16 @@ use super::Kind;
 use super::catalogue::{MEMBER_DISK_FAILING, MEMBER_FLAPPING, MEMBER_UNREACHABLE};
 use crate::report::current::{Member, Node};
 
-/// A member's reason, for people.
+/// A human-readable explanation of why a member is on standby.
 #[derive(Debug)]
 pub struct Explanation {
-    /// Its state and the reason.
+    /// The member's state, and the reason for it.
     pub text: String,
-    /// The finding, unless an operator wants this state.
+    /// The finding, or `None` if the operator has chosen this state.
     pub kind: Option<&'static Kind>,
 }
 
-/// Returns `None` for a member without a reason.
+/// Returns `None` if the member has no reason to be on standby.
 pub fn explain(member: &Member) -> Option<Explanation> {
     let (kind, why) = match member.standby.as_deref()? {
         "weight_0" => (None, "its weight is 0"),
@@ -38,7 +38,8 @@ pub fn explain(member: &Member) -> Option<Explanation> {
     Some(Explanation { text, kind })
 }
 
-/// Whether a node knows no other member. Its view lacks those on standby.
+/// Whether a node knows no other member. Its view omits members on standby, so the member list is
+/// checked too.
 pub fn is_alone(members: &[Member], node: &Node) -> bool {
     node.view_size <= 1 && members.iter().all(|it| it.in_view || it.standby.is_none())
 }

@@ -8,7 +8,8 @@ use zmesh_gossip::{Member, NodeId};
 use crate::gossip::Gossip;
 use crate::gossip::view::Membership;
 
-/// A node can change its address while it joins, so those of the start are replaced once.
+/// A node can change its address while it joins, so the initial addresses are replaced once, when
+/// the node is ready.
 pub(super) struct Addresses {
     client: String,
     gossip: String,

@@ -10,7 +10,8 @@ use crate::endpoints::Wanted;
 use crate::listen::{Bound, listen};
 use crate::settings::{ConfigError, Endpoint, EndpointAddress, NodeConfig, PlainClients, Role};
 
-/// `::` stands for all addresses, also on a system without IPv6.
+/// Replaces `::` with `0.0.0.0` on a system without IPv6, so that it still stands for all
+/// addresses.
 pub(super) fn supported(bind: IpAddr) -> IpAddr {
     let lacks_ipv6 = || Socket::new(Domain::IPV6, Type::STREAM, None).is_err();
     match bind == Ipv6Addr::UNSPECIFIED && lacks_ipv6() {
@@ -44,7 +45,7 @@ pub(super) fn log_access(config: &NodeConfig) {
     }
 }
 
-/// Listens on a port. `flag` is the setting for it, which errors name.
+/// Listens on a port. `flag` is the port's setting, for error messages.
 pub(super) fn bind(
     what: &str,
     flag: &str,
@@ -83,7 +84,7 @@ pub(super) fn endpoint_error(endpoint: &Endpoint, error: &str) -> ConfigError {
     ConfigError { setting, problem }
 }
 
-/// Listens on the endpoints that bind. A node does not start without them.
+/// Listens on the endpoints that bind. If any of them fails, the node does not start.
 pub(super) fn bind_endpoints(
     config: &NodeConfig,
     endpoints: &[Wanted],

@@ -10,11 +10,11 @@ use crate::listen::{Bound, probe};
 use crate::settings::{ConfigError, NodeConfig, Role};
 
 impl Node {
-    /// Fails as [`Node::start`] would on this host and for this user, unless the cause is another
-    /// process that has a port or the data folder. That process may be this node.
+    /// Fails as [`Node::start`] would on this host and for this user. A port or data folder that
+    /// another process holds is not an error, because that process may be this node.
     ///
-    /// `running` are the settings of a node that is to reload these. What it already has is not
-    /// tried again, so that a fault of the host does not prevent a reload.
+    /// To check a reload, pass the node's current settings as `running`. Resources that the node
+    /// already holds are not tried again, so that a fault of the host does not prevent the reload.
     pub fn check(config: &NodeConfig, running: Option<&NodeConfig>) -> Result<(), StartError> {
         config.check()?;
         let bind = supported(config.bind);
@@ -86,11 +86,14 @@ fn check_endpoint(
     }
 }
 
-/// Whether the system refuses to listen on both.
+/// Whether the system would refuse to listen on both addresses.
 fn collide(one: SocketAddr, other: SocketAddr) -> bool {
-    // Other systems prefer the more specific address.
-    let covers = |all: SocketAddr, it: SocketAddr| {
-        cfg!(target_os = "linux") && all.ip().is_unspecified() && (all.is_ipv6() || it.is_ipv4())
+    // Only on Linux does a wildcard address conflict with a specific one. Other systems prefer the
+    // more specific address.
+    let covers = |all: SocketAddr, address: SocketAddr| {
+        cfg!(target_os = "linux")
+            && all.ip().is_unspecified()
+            && (all.is_ipv6() || address.is_ipv4())
     };
     let is_shared = one.ip() == other.ip() || covers(one, other) || covers(other, one);
     one.port() != 0 && one.port() == other.port() && is_shared

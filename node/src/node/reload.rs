@@ -26,7 +26,7 @@ pub enum Reload {
     Changed {
         /// All settings.
         config: Box<Config>,
-        /// Each setting that has changed, with its old and its new value, for people.
+        /// A human-readable list of the changed settings, with their old and new values.
         changes: String,
     },
     /// The settings are unchanged.
@@ -42,7 +42,7 @@ enum Update {
     Refused(String),
 }
 
-/// A reload, and who waits for it.
+/// A reload, with the channel that tells its caller when it is done.
 pub(crate) struct Asked {
     update: Update,
     done: oneshot::Sender<()>,
@@ -61,7 +61,7 @@ impl ReloadHandle {
         (Self { sender }, receiver)
     }
 
-    /// Applies the changed settings, and logs the result in any case. Returns after that.
+    /// Applies any changed settings, and logs the result. Blocks until that is done.
     pub fn reload(&self, reload: Reload) {
         match reload {
             Reload::Changed { config, changes } => self.apply((*config).into(), changes),
@@ -70,7 +70,7 @@ impl ReloadHandle {
         }
     }
 
-    /// Like [`Self::reload`] with [`Reload::Changed`], with all settings of this version.
+    /// Like [`Self::reload`] with [`Reload::Changed`], but takes all settings of this version.
     pub fn apply(&self, config: NodeConfig, changes: String) {
         self.send(Update::Changed(Box::new(config), changes));
     }
@@ -83,7 +83,7 @@ impl ReloadHandle {
     }
 }
 
-/// Takes over settings for as long as the node runs.
+/// Applies reloaded settings for as long as the node runs.
 pub(crate) async fn follow(
     shared: Arc<Shared>,
     mut reloads: mpsc::Receiver<Asked>,
@@ -107,7 +107,8 @@ pub(crate) async fn follow(
                 "applied"
             }
             Update::Unchanged => {
-                // The fault may have been repaired at the proxy or the hub.
+                // Retry the uplink anyway, because its fault may have been repaired at the proxy or
+                // the hub.
                 let _ = shared.data.ask(|driver| driver.retry_uplink()).await;
                 tracing::info!("settings reloaded: nothing has changed");
                 "unchanged"
@@ -118,7 +119,7 @@ pub(crate) async fn follow(
             }
         };
         shared.metrics.add(&CONFIG_RELOADS, &[result], 1);
-        // It waits no longer if its thread has ended.
+        // This fails only if the caller's thread has ended.
         let _ = done.send(());
     }
 }

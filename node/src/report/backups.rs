@@ -16,14 +16,15 @@ pub struct BackupPlan {
 pub struct BackupNode {
     /// Its name.
     pub name: String,
-    /// The tasks and topics that it owns.
+    /// The number of tasks and topics that the node owns.
     pub size: u64,
-    /// Changes whenever its members do. Then the backup must begin again.
+    /// Changes whenever the node's member list changes. The backup must then start over.
     pub members_hash: String,
-    /// The members that have not returned, and the dead ones, unless the data of all of these is
-    /// known to be replaced.
+    /// The members that are dead or have not returned. Empty if the data of all of them is known to
+    /// be replaced.
     pub missing: Vec<String>,
-    /// Those of them that may have the last copy of something, even if they are the only one.
+    /// The missing members that may hold the last copy of some data, even if no other member is
+    /// missing.
     #[serde(default)]
     pub not_returned: Vec<String>,
     /// Its wall clock, in milliseconds since 1970.

@@ -36,33 +36,32 @@ pub struct Connection {
     pub protocol: String,
     /// Seconds since it connected.
     pub age_seconds: f64,
-    /// Its name, if the node knows its key from the folder of clients, or its token names it.
+    /// The client's name, from its key file in the clients folder or from its token.
     #[serde(default)]
     pub client: Option<String>,
-    /// What its program says about itself. The libraries do that.
+    /// What the client's program says about itself. The client libraries send this.
     #[serde(default)]
     pub program: Option<Program>,
     /// Whether the connection is encrypted.
     #[serde(default)]
     pub encrypted: bool,
-    /// Number of requests that were refused for lack of a permission, by the missing permission.
+    /// How many requests were denied, by the missing permission.
     #[serde(default)]
     pub denied: BTreeMap<String, u64>,
-    /// The first 5 distinct topics, services or queues that were refused, by the missing
-    /// permission.
+    /// The first 5 distinct topics, services or queues that were denied, by the missing permission.
     #[serde(default)]
     pub denied_names: BTreeMap<String, Vec<String>>,
     /// The name under which it is connected to several nodes (`$zmesh.client.NAME`).
     #[serde(default)]
     pub name: Option<String>,
-    /// With a name: whether this node delivers its messages. Otherwise another node does, and this
-    /// one is passive.
+    /// For a named subscriber: whether this node delivers its messages. If not, another node
+    /// delivers, and this node is passive.
     #[serde(default)]
     pub delivers: bool,
     /// Subscriptions it holds.
     pub subscriptions: u32,
-    /// Up to 5 of its prefixes, sorted, each cut to 255 bytes. Of the system topics, only events
-    /// are listed.
+    /// Up to 5 of the client's prefixes, sorted, each truncated to 255 bytes. The only system
+    /// topics listed are events.
     #[serde(default)]
     pub prefixes: Vec<String>,
     /// The first 5 work queues that it works for.
@@ -83,13 +82,13 @@ pub struct Connection {
     pub delivered_messages: u64,
     /// Messages dropped because its queue was full.
     pub dropped_messages: u64,
-    /// Bytes of those.
+    /// Bytes of the dropped messages.
     #[serde(default)]
     pub dropped_bytes: u64,
-    /// Those messages by reason.
+    /// The dropped messages by reason.
     #[serde(default)]
     pub dropped_by_reason: BTreeMap<String, u64>,
-    /// Seconds since the last of them.
+    /// Seconds since the last drop.
     #[serde(default)]
     pub seconds_since_drop: Option<f64>,
     /// Messages that wait for it.
@@ -100,20 +99,20 @@ pub struct Connection {
     pub queue_policy: String,
     /// Seconds since its queue became full; unset if no part of it is full.
     pub full_for_seconds: Option<f64>,
-    /// For how many seconds a subscriber has read none of its messages, from a minute on.
+    /// For how many seconds a subscriber has read none of its messages; unset below a minute.
     #[serde(default)]
     pub stuck_for_seconds: Option<f64>,
     /// For how many seconds the oldest message in its queue has waited.
     #[serde(default)]
     pub oldest_seconds: Option<f64>,
-    /// The parts of its queue: first the one for topics without a rule, then one for each queue
-    /// rule that applied so far.
+    /// The parts of the client's queue: first the part for topics without a rule, then a part for
+    /// each queue rule that has applied so far.
     #[serde(default)]
     pub queue: Vec<QueuePart>,
     /// Messages in the node's write buffer for its socket.
     #[serde(default)]
     pub unwritten_messages: u64,
-    /// Bytes of those.
+    /// Bytes of the messages in the write buffer.
     #[serde(default)]
     pub unwritten_bytes: u64,
     /// Bytes of its published messages that some interested node has not acked yet.
@@ -149,7 +148,7 @@ impl Connection {
     /// A subscriber counts as slow if its messages have waited for this many seconds.
     pub const LATE_SECONDS: f64 = 60.0;
 
-    /// For how many seconds its oldest message has waited, if that makes it slow.
+    /// For how many seconds the oldest message has waited, if that is long enough to count as slow.
     pub fn late_by_seconds(&self) -> Option<f64> {
         self.oldest_seconds.filter(|it| *it >= Self::LATE_SECONDS)
     }

@@ -1,7 +1,8 @@
 //! The JSON types with all fields of this version, which the node and the program `zmesh` use.
 //!
-//! A released open type gets no new field. Instead, a type of the same name here hides it, and so
-//! does one for each type that contains it. The JSON converts between the two.
+//! A released type that is not `non_exhaustive` cannot gain fields. Instead, this module shadows it
+//! with a type of the same name, and does the same for each type that contains it. The two versions
+//! convert through JSON.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +59,7 @@ pub struct Mesh {
 pub struct MeshNode {
     /// Its name.
     pub name: String,
-    /// Why it did not answer. The rest is empty then.
+    /// Why the node did not answer. If this is set, the fields other than `name` are empty.
     pub error: Option<String>,
     /// Its overview.
     pub overview: Option<Overview>,
@@ -85,8 +86,8 @@ pub struct Overview {
     pub slow: Vec<Connection>,
     /// The topics of this node's publishers, the busiest first; at most 20.
     pub topics: Vec<Topic>,
-    /// How long messages took from the publisher until all interested nodes had acked them, since
-    /// start.
+    /// How long messages have taken from the publisher until all interested nodes had acked them,
+    /// since the node's start.
     pub done: Latency,
     /// Requests at this node.
     #[serde(default)]
@@ -103,10 +104,10 @@ pub struct Overview {
     /// Last values at this node.
     #[serde(default)]
     pub kept: Kept,
-    /// The size of the last values that it should have, but lacks the memory for.
+    /// The size of the last values that the node should hold, but has no memory for.
     #[serde(default)]
     pub kept_skipped_bytes: u64,
-    /// What is left of its hand-offs and new replicas, while there are any.
+    /// What remains of the node's hand-offs and new replicas; unset if there are none.
     #[serde(default)]
     pub moving: Option<Move>,
     /// Its disk, if it has a `data-dir`.
@@ -115,10 +116,10 @@ pub struct Overview {
     /// The absent members whose data may be missing, or the seeds if the node has met nobody.
     #[serde(default)]
     pub missing: Vec<String>,
-    /// The absent members whose disks may have last copies, also if they are no longer awaited.
+    /// The absent members whose disks may hold last copies, even if they are no longer awaited.
     #[serde(default)]
     pub absent_disks: Vec<String>,
-    /// Its seeds, if none of them is another live member.
+    /// The node's seeds, if none of them is a live member other than itself.
     #[serde(default)]
     pub gone_seeds: Vec<String>,
     /// Its endpoints, those that are down first; at most 100.
@@ -154,17 +155,18 @@ pub struct Overview {
     /// The processor time of its process since start; only on Linux.
     #[serde(default)]
     pub cpu_seconds: Option<f64>,
-    /// For how long its TLS certificate is still valid, if it has one; 0 if that has expired.
+    /// For how long the node's TLS certificate is still valid; 0 if it has expired, unset if there
+    /// is none.
     #[serde(default)]
     pub certificate_valid_seconds: Option<u64>,
-    /// Whether it refuses new clients, because it has `max-connections`.
+    /// Whether the node refuses new clients because it has reached `max-connections`.
     #[serde(default)]
     pub at_max_connections: bool,
-    /// Set if it is part of an edge.
+    /// Set if the node is part of an edge.
     #[serde(default)]
     pub uplink: Option<Uplink>,
-    /// Its own findings, the worst first; at most 50 of each name. They are left out by older
-    /// nodes, and in `/api/v1/mesh`, which has their union.
+    /// The node's own findings, the worst first; at most 50 of each name. Older nodes leave them
+    /// out, and so does `/api/v1/mesh`, which has their union.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<Vec<Finding>>,
 }
@@ -224,7 +226,7 @@ pub struct Member {
 pub struct AcceptedLoss {
     /// The members that were awaited until now.
     pub members: Vec<String>,
-    /// The nodes that have not confirmed it.
+    /// The nodes that have not confirmed the change.
     pub silent: Vec<String>,
 }
 
@@ -234,7 +236,7 @@ pub struct AcceptedLoss {
 pub struct Forgotten {
     /// The member that is removed.
     pub name: String,
-    /// The nodes that have not confirmed it.
+    /// The nodes that have not confirmed the change.
     pub silent: Vec<String>,
 }
 
@@ -243,7 +245,7 @@ pub struct Forgotten {
 pub struct Explain {
     /// The topic as given.
     pub topic: String,
-    /// The part of it that determines the partition.
+    /// The part of the topic that determines the partition.
     pub key: String,
     /// Its partition.
     pub partition: u16,
@@ -251,7 +253,7 @@ pub struct Explain {
     pub owner: String,
     /// Why this member is the owner, in words.
     pub why: String,
-    /// Names of the members that follow it, nearest first.
+    /// Names of the owner's successors on the ring, nearest first.
     pub successors: Vec<String>,
     /// View hash of the answering node.
     pub view_hash: String,
@@ -260,13 +262,13 @@ pub struct Explain {
     /// The groups that collect the topic.
     #[serde(default)]
     pub groups: Vec<String>,
-    /// How many clients follow it.
+    /// How many clients follow the topic.
     #[serde(default)]
     pub followers: u64,
     /// Whether its last values are stored.
     #[serde(default)]
     pub kept: bool,
-    /// Whether a work queue has this name. It gets no published messages.
+    /// Whether a work queue has the same name. Such a queue gets no published messages.
     #[serde(default)]
     pub work_queue: bool,
 }
@@ -285,9 +287,10 @@ pub struct Link {
     pub peer: String,
     /// `up` or `down`.
     pub state: String,
-    /// Clients' messages sent over it since start: published messages, requests, replies and tasks.
+    /// Client messages sent over the link since start: published messages, requests, replies and
+    /// tasks.
     pub messages: u64,
-    /// Bytes of those, including messages between the nodes about requests and tasks.
+    /// Bytes of these messages, plus the nodes' own messages about requests and tasks.
     pub bytes: u64,
     /// Bytes that wait to be sent.
     pub pending_bytes: u64,
@@ -311,11 +314,11 @@ pub struct Drain {
     /// `joining`, `ready`, `leaving`; at the end `drained`, or `cut_short` if the time ran out and
     /// something was left.
     pub state: String,
-    /// What it waits for while it is leaving, in words.
+    /// A description of what the leaving node waits for.
     pub waits_for: String,
     /// Seconds since the drain began.
     pub seconds: f64,
-    /// Seconds that it may take (`drain-timeout`).
+    /// Seconds that the drain may take (`drain-timeout`).
     pub timeout_seconds: f64,
     /// Messages dropped since the drain began, by reason.
     pub dropped_messages: BTreeMap<String, u64>,
@@ -334,14 +337,14 @@ pub struct Drain {
     /// Topics whose last values no other node has yet.
     #[serde(default)]
     pub topics: u64,
-    /// Whether its disk has yet to sync changes.
+    /// Whether the node's disk has yet to sync changes.
     #[serde(default)]
     pub unsynced: bool,
-    /// The nodes that it waits for.
+    /// The nodes that the drain waits for.
     pub nodes: Vec<DrainNode>,
-    /// The clients that it waits for; at most 100, those with the most bytes.
+    /// The clients that the drain waits for; at most the 100 with the most bytes.
     pub clients: Vec<DrainClient>,
-    /// What it has given up. Only the final report counts this.
+    /// What the drain has abandoned. Only the final report counts this.
     #[serde(default)]
     pub abandoned: Abandoned,
 }
@@ -350,7 +353,7 @@ pub struct Drain {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Abandoned {
-    /// Tasks that its workers still had. They may run again elsewhere.
+    /// Tasks that the node's workers were still running. They may run again elsewhere.
     pub jobs: u64,
     /// Requests that get no reply.
     pub requests: u64,

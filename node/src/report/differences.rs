@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use zmesh_core::rules::Difference;
 
-/// The part of `GET /api/v1/mesh` beside [`super::Mesh`]: the settings that differ between members.
+/// The part of `GET /api/v1/mesh` that [`super::Mesh`] lacks: the settings that differ between
+/// members.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Differences {
     /// At most 32; those of topics come first.

@@ -10,7 +10,7 @@ pub struct Finding {
     pub name: String,
     /// How bad it is.
     pub level: Level,
-    /// The level in the words of Nagios.
+    /// The level as a Nagios status.
     pub status: String,
     /// The part of `zmesh check` that it belongs to.
     pub check: String,
@@ -26,10 +26,11 @@ pub struct Finding {
     pub remedy: String,
     /// Its anchor in `/runbook`.
     pub runbook: String,
-    /// Whether the setting `mute` names it. Its level is then minor, and it raises no alert.
+    /// Whether the setting `mute` covers the finding. A muted finding is minor, and raises no
+    /// alert.
     #[serde(default)]
     pub muted: bool,
-    /// The client that it concerns: the name of its node, and its id there.
+    /// The client that the finding concerns: the name of its node, and its id at that node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<(String, u64)>,
 }
@@ -39,7 +40,7 @@ pub struct Finding {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Level {
-    /// It leaves the exit code of `zmesh check` at 0.
+    /// The finding leaves the exit code of `zmesh check` at 0.
     Minor,
     /// The mesh works, but needs attention.
     Warning,

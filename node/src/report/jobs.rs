@@ -28,7 +28,7 @@ pub struct Queue {
     /// For how many seconds the replica has been incomplete, although there is another node.
     #[serde(default)]
     pub uncopied_for_seconds: Option<f64>,
-    /// How many of the owner and the replica store it on a disk.
+    /// How many of the two nodes, owner and replica, store the queue on a disk.
     #[serde(default)]
     pub disks: u8,
     /// Tasks that wait for a worker.
@@ -43,11 +43,11 @@ pub struct Queue {
     /// Uncommitted tasks, which wait for the replica or for room in the queue. Their pushers may
     /// have to wait, too.
     pub untaken: u64,
-    /// Bytes of all tasks, with 128 for each.
+    /// Bytes of all tasks, counting 128 extra bytes per task.
     pub bytes: u64,
     /// Deliveries of tasks to workers, since this node became the owner.
     pub given_total: u64,
-    /// Redeliveries among them.
+    /// How many of these deliveries were redeliveries.
     pub again_total: u64,
     /// Tasks that were done, since this node became the owner.
     pub done_total: u64,
@@ -65,28 +65,29 @@ pub struct Queue {
     /// For how many seconds all its tasks have failed, if it is in an outage.
     #[serde(default)]
     pub outage_for_seconds: Option<f64>,
-    /// Whether it takes no more tasks.
+    /// Whether the queue is full, and accepts no more tasks.
     #[serde(default)]
     pub full: bool,
-    /// Whether it has only got tasks of one frame, and never a worker.
+    /// Whether the queue has received only single-frame tasks, and has never had a worker.
     #[serde(default)]
     pub stray: bool,
     /// For how many seconds its oldest task has waited for a worker.
     #[serde(default)]
     pub oldest_seconds: Option<f64>,
-    /// Whether that exceeds its `warn-after`.
+    /// Whether `oldest_seconds` exceeds the queue's `warn-after`.
     #[serde(default)]
     pub behind: bool,
     /// Its `warn-after`, if a rule sets it. Tasks may then wait that long without workers.
     #[serde(default)]
     pub warn_after_seconds: Option<f64>,
-    /// For how many seconds its tasks have only failed, if that exceeds its `warn-after`.
+    /// For how many seconds tasks have failed without any success, if that exceeds the queue's
+    /// `warn-after`.
     #[serde(default)]
     pub failing_for_seconds: Option<f64>,
     /// The reason of the last of these failures.
     #[serde(default)]
     pub failing_reason: String,
-    /// The workers that fail all their tasks, which other workers then do.
+    /// The workers that fail all their tasks, although other workers then complete them.
     #[serde(default)]
     pub broken_workers: Vec<Worker>,
     /// The task that has been in flight for the longest time.
@@ -98,7 +99,7 @@ pub struct Queue {
     /// The task that has been failing for the longest time.
     #[serde(default)]
     pub failing_task: Option<FailingTask>,
-    /// Whether `owner` hands it off. Its workers are at the next owner then.
+    /// Whether `owner` is handing the queue off. If so, its workers are already at the next owner.
     #[serde(default)]
     pub moving_away: bool,
 }
@@ -111,9 +112,9 @@ pub struct LongestJob {
     pub id: String,
     /// Its worker.
     pub worker: Worker,
-    /// For how long it has been the oldest task of that worker.
+    /// For how long this task has been its worker's oldest task.
     pub seconds: f64,
-    /// Whether that exceeds what the queue's `time`, `time-limit` and `warn-after` permit.
+    /// Whether `seconds` exceeds what the queue's `time`, `time-limit` and `warn-after` permit.
     pub overdue: bool,
 }
 
@@ -127,11 +128,11 @@ pub struct FailingTask {
     pub reason: String,
     /// The time since its first failure at this owner.
     pub seconds: f64,
-    /// Whether that exceeds the queue's `warn-after`.
+    /// Whether `seconds` exceeds the queue's `warn-after`.
     pub overdue: bool,
 }
 
-/// A failing message of a sticky group, for which the later ones of its topic wait.
+/// A failing message of a sticky group, which holds up the later messages of its topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BlockedTopic {
@@ -143,7 +144,7 @@ pub struct BlockedTopic {
     pub reason: String,
     /// For how long the topic's next message has waited.
     pub seconds: f64,
-    /// Whether that exceeds the queue's `warn-after`.
+    /// Whether `seconds` exceeds the queue's `warn-after`.
     pub overdue: bool,
 }
 
@@ -155,13 +156,13 @@ pub struct DeadTasks {
     /// Names of members that did not answer: their dead letters are missing.
     #[serde(default)]
     pub silent: Vec<String>,
-    /// How many dead letters have the `reason` of the request. Older nodes do not say.
+    /// How many dead letters match the request's `reason`. Older nodes do not report this.
     #[serde(default)]
     pub matching: Option<u64>,
     /// How many further dead letters there are.
     #[serde(default)]
     pub unlisted: u64,
-    /// Their ids, with `ids=true`.
+    /// The ids of the unlisted dead letters, if the request has `ids=true`.
     #[serde(default)]
     pub unlisted_ids: Vec<String>,
 }
@@ -173,22 +174,23 @@ pub struct DeadTask {
     pub id: String,
     /// How often it has failed.
     pub attempts: u8,
-    /// The reason that its last worker gave, or the node if the worker disconnected or took too
-    /// long.
+    /// The reason that the last worker gave. If the worker disconnected or took too long, the node
+    /// gives the reason.
     #[serde(default)]
     pub reason: String,
-    /// The time since it was first due. Older nodes do not say.
+    /// The time since the task was first due. Older nodes do not report this.
     #[serde(default)]
     pub age_seconds: Option<f64>,
-    /// Its frames, each cut at 1000 bytes; bytes that are not UTF-8 are shown as U+FFFD.
+    /// The task's frames, each truncated to 1000 bytes; bytes that are not UTF-8 are shown as
+    /// U+FFFD.
     pub frames: Vec<String>,
-    /// Its frames without loss, up to 1000 bytes of each.
+    /// The task's frames in a lossless encoding, up to 1000 bytes of each.
     #[serde(default)]
     pub payload: Vec<Frame>,
-    /// The size of its whole frames.
+    /// The total size of the frames before truncation.
     #[serde(default)]
     pub bytes: u64,
-    /// Whether a frame is cut.
+    /// Whether any frame is truncated.
     #[serde(default)]
     pub truncated: bool,
 }
@@ -205,7 +207,7 @@ pub struct DeadTaskPart {
     pub reason: String,
     /// The size of each frame.
     pub frame_bytes: Vec<usize>,
-    /// Up to 256 KiB of its joined frames from `offset` on, in Base64.
+    /// Up to 256 KiB of the concatenated frames, starting at `offset`, in Base64.
     pub data: String,
     /// The `offset` of the next part, if there is one.
     pub next: Option<usize>,
@@ -240,15 +242,15 @@ pub struct RunningTask {
     pub age_seconds: f64,
     /// Whether its worker sends `$zmesh.working`.
     pub reports_progress: bool,
-    /// Its frames as text, each cut at 1000 bytes.
+    /// The task's frames as text, each truncated to 1000 bytes.
     pub frames: Vec<String>,
-    /// Its frames without loss, up to 1000 bytes of each.
+    /// The task's frames in a lossless encoding, up to 1000 bytes of each.
     #[serde(default)]
     pub payload: Vec<Frame>,
-    /// The size of its whole frames.
+    /// The total size of the frames before truncation.
     #[serde(default)]
     pub bytes: u64,
-    /// Whether a frame is cut.
+    /// Whether any frame is truncated.
     #[serde(default)]
     pub truncated: bool,
 }

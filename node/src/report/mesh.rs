@@ -39,7 +39,7 @@ pub struct Mesh {
 pub struct MeshNode {
     /// Its name.
     pub name: String,
-    /// Why it did not answer. The rest is empty then.
+    /// Why the node did not answer. If this is set, the fields other than `name` are empty.
     pub error: Option<String>,
     /// Its overview.
     pub overview: Option<Overview>,
@@ -66,8 +66,8 @@ pub struct Overview {
     pub slow: Vec<Connection>,
     /// The topics of this node's publishers, the busiest first; at most 20.
     pub topics: Vec<Topic>,
-    /// How long messages took from the publisher until all interested nodes had acked them, since
-    /// start.
+    /// How long messages have taken from the publisher until all interested nodes had acked them,
+    /// since the node's start.
     pub done: Latency,
     /// Requests at this node.
     #[serde(default)]
@@ -106,7 +106,7 @@ pub struct Overview {
 pub struct Latency {
     /// Upper bounds of the buckets, in microseconds; the last bucket has none.
     pub bounds_us: Vec<u64>,
-    /// The count of each bucket, one more than bounds.
+    /// The count of each bucket. There is one more count than there are bounds.
     pub counts: Vec<u64>,
 }
 
@@ -152,7 +152,7 @@ pub struct Topic {
     pub topic: String,
     /// Its partition.
     pub partition: u16,
-    /// Recent messages a second. Above some thousand messages a second in total, this is an
+    /// Recent messages per second. Above a few thousand messages per second in total, this is an
     /// estimate.
     pub messages_per_second: f64,
     /// Recent bytes a second.
@@ -171,7 +171,7 @@ pub struct Events {
 pub struct Explain {
     /// The topic as given.
     pub topic: String,
-    /// The part of it that determines the partition.
+    /// The part of the topic that determines the partition.
     pub key: String,
     /// Its partition.
     pub partition: u16,
@@ -179,7 +179,7 @@ pub struct Explain {
     pub owner: String,
     /// Why this member is the owner, in words.
     pub why: String,
-    /// Names of the members that follow it, nearest first.
+    /// Names of the owner's successors on the ring, nearest first.
     pub successors: Vec<String>,
     /// View hash of the answering node.
     pub view_hash: String,
@@ -192,16 +192,16 @@ pub struct Explain {
 pub struct ExplainNode {
     /// Its name.
     pub name: String,
-    /// Why it did not answer. The rest is empty then.
+    /// Why the node did not answer. If this is set, the fields other than `name` are empty.
     pub error: Option<String>,
     /// Name of the owner, as this node sees it.
     pub owner: String,
     /// Which messages stay in order: those of each `publisher`, or all of the `topic`.
     #[serde(default)]
     pub order: String,
-    /// Name of the node that matches new messages and sends them to the subscribers' nodes: this
-    /// one, or, if the topic has one order, its owner, or a successor while the link to the owner
-    /// is down.
+    /// Name of the node that matches new messages and sends them to the subscribers' nodes.
+    /// Normally that is this node. If the topic has a single order, it is the owner, or a successor
+    /// while the link to the owner is down.
     #[serde(default)]
     pub sends_to: String,
     /// Its clients' subscriptions that match the topic, each with its group if there is one; at
@@ -230,7 +230,7 @@ pub struct LastDrop {
     pub seconds_ago: f64,
 }
 
-/// `POST /api/v1/trace?topic=T`: the way of a trace message, which clients do not receive.
+/// `POST /api/v1/trace?topic=T`: the path of a trace message, which clients do not receive.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Trace {
     /// The topic as given.
@@ -258,7 +258,7 @@ pub struct Hop {
     pub what: String,
     /// Microseconds since 1970 by the node's clock.
     pub at_us: u64,
-    /// With `taken` the owner, with `served` the nodes that it was sent to.
+    /// For `taken`, the owner. For `served`, the nodes that the message was sent to.
     pub to: Vec<String>,
     /// With `delivered`: how many clients subscribe to the topic.
     pub clients: u32,
@@ -285,9 +285,10 @@ pub struct RequestStep {
     pub what: String,
     /// Microseconds since 1970 by the node's clock.
     pub at_us: u64,
-    /// Attempts before this one.
+    /// How many attempts came before this attempt.
     pub attempt: u8,
-    /// With `asked` the owner, or the node itself if it needs none. With `given` the worker's node.
+    /// For `asked`, the owner, or the node itself if it needs no owner. For `given`, the worker's
+    /// node.
     pub to: String,
 }
 

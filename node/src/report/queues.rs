@@ -30,7 +30,7 @@ pub struct Queue {
     /// For how many seconds the replica has been incomplete, although there is another node.
     #[serde(default)]
     pub uncopied_for_seconds: Option<f64>,
-    /// How many of the owner and the replica store it on a disk.
+    /// How many of the two nodes, owner and replica, store the queue on a disk.
     #[serde(default)]
     pub disks: u8,
     /// Tasks that wait for a worker.
@@ -45,11 +45,11 @@ pub struct Queue {
     /// Uncommitted tasks, which wait for the replica or for room in the queue. Their pushers may
     /// have to wait, too.
     pub untaken: u64,
-    /// Bytes of all tasks, with 128 for each.
+    /// Bytes of all tasks, counting 128 extra bytes per task.
     pub bytes: u64,
     /// Deliveries of tasks to workers, since this node became the owner.
     pub given_total: u64,
-    /// Redeliveries among them.
+    /// How many of these deliveries were redeliveries.
     pub again_total: u64,
     /// Tasks that were done, since this node became the owner.
     pub done_total: u64,
@@ -76,7 +76,7 @@ pub struct Tasks {
     pub dead_total: u64,
     /// Tasks of queues here that wait for a worker.
     pub ready: u64,
-    /// Of those, the ones in queues without a worker.
+    /// The `ready` tasks whose queues have no worker.
     pub unattended: u64,
     /// Tasks of queues here that are in flight.
     pub given: u64,
@@ -86,7 +86,7 @@ pub struct Tasks {
     pub queues: u64,
     /// Its clients that are workers for a queue.
     pub workers: u64,
-    /// Queues that have only got tasks of one frame, and never a worker.
+    /// Queues that have received only single-frame tasks, and have never had a worker.
     #[serde(default)]
     pub stray_queues: u64,
 }
@@ -119,19 +119,21 @@ pub struct DeadTask {
     pub id: String,
     /// How often it has failed.
     pub attempts: u8,
-    /// The reason that its last worker gave, or the node if the worker disconnected or took too
-    /// long.
+    /// The reason that the last worker gave. If the worker disconnected or took too long, the node
+    /// gives the reason.
     #[serde(default)]
     pub reason: String,
-    /// Its frames, each cut at 1000 bytes; bytes that are not UTF-8 are shown as U+FFFD.
+    /// The task's frames, each truncated to 1000 bytes; bytes that are not UTF-8 are shown as
+    /// U+FFFD.
     pub frames: Vec<String>,
 }
 
-/// `GET /api/v1/tasks?queue=NAME`: the tasks of a queue that wait for a worker or for their time.
+/// `GET /api/v1/tasks?queue=NAME`: the tasks of a queue that wait for a worker or for the end of
+/// their delay.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct WaitingTasks {
-    /// The first ones, in order; at most `limit` or 1000.
+    /// The first tasks, in order; at most `limit` or 1000.
     pub tasks: Vec<WaitingTask>,
     /// Names of members that did not answer: their tasks are missing.
     pub silent: Vec<String>,
@@ -148,20 +150,20 @@ pub struct WaitingTask {
     /// The reason of its last failure, if the owner knows it.
     #[serde(default)]
     pub reason: String,
-    /// The time since it was first due. Older nodes do not say.
+    /// The time since the task was first due. Older nodes do not report this.
     #[serde(default)]
     pub age_seconds: Option<f64>,
     /// How long it is still held back.
     pub delay_seconds: f64,
     /// Its frames, as in [`DeadTask::frames`].
     pub frames: Vec<String>,
-    /// Its frames without loss, up to 1000 bytes of each.
+    /// The task's frames in a lossless encoding, up to 1000 bytes of each.
     #[serde(default)]
     pub payload: Vec<Frame>,
-    /// The size of its whole frames.
+    /// The total size of the frames before truncation.
     #[serde(default)]
     pub bytes: u64,
-    /// Whether a frame is cut.
+    /// Whether any frame is truncated.
     #[serde(default)]
     pub truncated: bool,
 }
@@ -171,20 +173,20 @@ pub struct WaitingTask {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Changed {
-    /// The number of tasks that it concerns.
+    /// The number of affected tasks.
     pub tasks: u64,
 }
 
-/// A frame without loss.
+/// A frame in a lossless encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 #[non_exhaustive]
 pub enum Frame {
-    /// It is UTF-8.
+    /// A frame that is valid UTF-8.
     Text(String),
-    /// It is not.
+    /// A frame that is not valid UTF-8.
     Binary {
-        /// Its bytes.
+        /// The frame's bytes in Base64.
         base64: String,
     },
 }

@@ -18,10 +18,10 @@ pub struct EffectiveSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct EffectiveSetting {
-    /// Such as `attempts`.
+    /// The key, such as `attempts`.
     pub key: String,
-    /// As in the settings file, or `none`.
+    /// The value as in the settings file, or `none`.
     pub value: String,
-    /// The rule that it comes from, such as `prefix = "img."`. A default has none.
+    /// The rule that the value comes from, such as `prefix = "img."`. Unset for a default.
     pub rule: Option<String>,
 }

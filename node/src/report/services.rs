@@ -14,8 +14,8 @@ pub struct Services {
     /// Names of members that did not answer: their services are missing.
     #[serde(default)]
     pub silent: Vec<String>,
-    /// The outcomes of the clients' requests. Only set in the answer of a single node, because the
-    /// services of the whole mesh include them.
+    /// The outcomes of the clients' requests. Only a single node's answer has them; in the answer
+    /// for the whole mesh, they are part of `services`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub asked: Vec<Asked>,
 }

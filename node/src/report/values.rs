@@ -9,7 +9,7 @@ use zmesh_core::text;
 /// `GET /api/v1/values?prefix=`: the kept messages of the whole mesh.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Values {
-    /// Sorted by topic; at most `limit` or some MiB.
+    /// Sorted by topic; at most `limit` topics, or a few MiB.
     pub values: Vec<Value>,
     /// If there are more topics: the value of `after` for the next request.
     pub next: Option<String>,
@@ -54,7 +54,7 @@ pub struct Kept {
     pub bytes: u64,
     /// The memory that they may take: `kept-size`.
     pub limit_bytes: u64,
-    /// Topics that were removed to stay within it, since start.
+    /// Topics that were evicted to stay within the limit, since start.
     pub evicted_total: u64,
 }
 
@@ -67,12 +67,12 @@ pub struct Value {
     pub messages: Vec<Vec<String>>,
 }
 
-/// `DELETE /api/v1/values?prefix=PREFIX`: one page of values is deleted.
+/// `DELETE /api/v1/values?prefix=PREFIX`: the result of deleting one page of values.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Deleted {
-    /// The number of their topics.
+    /// The number of topics whose values were deleted.
     pub topics: u64,
-    /// If there are more, the `after` for the next request.
+    /// If there are more topics: the value of `after` for the next request.
     pub next: Option<String>,
 }

@@ -21,7 +21,7 @@ impl Page {
         }
     }
 
-    /// Reads `$zmesh.messages`.
+    /// Parses a `$zmesh.messages` answer.
     pub(super) fn of(answer: Frames) -> Self {
         Self {
             has_gap: answer.at(2) != b"ok",

@@ -1,4 +1,4 @@
-//! The task of a follower, which asks any node for one page after the other.
+//! The background task of a follower, which reads page after page from any node.
 
 use std::time::Duration;
 
@@ -10,13 +10,14 @@ use crate::repeat::PASSING;
 use crate::requests::{Answers, Question};
 use crate::{Client, ErrorKind, Event, Result};
 
-/// A node accepts 1000 reads of a client. The rest is for followers that begin or have just ended.
+/// A node accepts 1000 reads per client. The remainder is reserved for followers that are starting
+/// or have just ended.
 pub(crate) const MAX_WAITING_READS: usize = 900;
 
 /// A node answers each read within 10 s.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Sends the pages after a cursor, up to the first error that will not pass.
+/// Sends the pages after a cursor to `pages`, until the first permanent error.
 pub(super) async fn run(
     mut client: Client,
     topic: Vec<u8>,
@@ -36,9 +37,9 @@ pub(super) async fn run(
                     let is_gap = page.is_gap();
                     room.send(Ok(page));
                     drop(turn);
-                    // A program may take long to handle a gap. The messages after a page that is
-                    // read now could be gone by then, which would be the next gap. The program
-                    // takes this empty page when it asks for more.
+                    // A program may take long to handle a gap. If the next page were read now, the
+                    // messages after it could be gone by then, causing another gap. So send an
+                    // empty page, which blocks reading until the program asks for more.
                     if is_gap {
                         drop(pages.send(Ok(Page::empty(&cursor))).await);
                     }

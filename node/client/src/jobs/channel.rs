@@ -1,10 +1,11 @@
-//! What a worker has to do with one connection.
+//! A worker's state on one connection.
 
 use super::outcomes::Outcomes;
 use super::{Registration, SYNC};
 use crate::link::{Notice, Outbox, TICKS_PER_SECOND};
 
-/// At an edge, the answer to `$zmesh.sync` needs the uplink, and may never come.
+/// How long to wait for the answer to `$zmesh.sync`. At an edge, the answer needs the uplink, and
+/// may never come.
 const SYNC_TICKS: u32 = 5 * TICKS_PER_SECOND;
 
 /// What a node knows of the worker.
@@ -12,11 +13,11 @@ const SYNC_TICKS: u32 = 5 * TICKS_PER_SECOND;
 pub(super) enum Standing {
     #[default]
     Unknown,
-    /// With this credit.
+    /// The worker has registered with this credit.
     Joined(usize),
-    /// It has left, and has waited so many ticks for the jobs on their way.
+    /// The worker has left, and has waited this many ticks for the jobs still in transit.
     Syncing(u32),
-    /// No job follows the receipt for the message of this number.
+    /// The worker has left. No job arrives once the node has confirmed this many messages.
     Left(u64),
 }
 
@@ -25,12 +26,12 @@ pub(super) struct Channel {
     /// The number of the connection, or 0 before it opens.
     pub(super) connection: u64,
     pub(super) standing: Standing,
-    /// The number of its first registration, until the node has read that.
+    /// The message number of the first registration, until the node has read it.
     pub(super) registration: Option<u64>,
-    /// How many of its jobs wait or run.
+    /// How many jobs from this connection are waiting or running.
     pub(super) open: usize,
     pub(super) outcomes: Outcomes,
-    /// Whether it was retired because its node may not reach the owners of the tasks.
+    /// Whether the connection was retired because its node may not reach the owners of the tasks.
     pub(super) is_cut_off: bool,
 }
 
@@ -42,7 +43,7 @@ impl Channel {
         }
     }
 
-    /// Asks for no more jobs.
+    /// Tells the node to send no more jobs.
     pub(super) fn leave(&mut self, registration: &Registration, outbox: &mut Outbox) {
         if !matches!(self.standing, Standing::Joined(_)) {
             return;
@@ -71,7 +72,7 @@ impl Channel {
         };
     }
 
-    /// Whether the last job has arrived. A silent node is not waited for.
+    /// Whether the last job has arrived. Also true if the node is silent.
     pub(super) fn has_left(&self, outbox: &mut Outbox) -> bool {
         match self.standing {
             Standing::Unknown => true,

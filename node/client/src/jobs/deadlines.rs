@@ -1,4 +1,4 @@
-//! The deadlines of the requests that a service has.
+//! The deadlines of a service's requests, and the handlers that overrun them.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use super::Jobs;
 use crate::Event;
 use crate::link::TICKS_PER_SECOND;
 
-/// The pause between a worker's warnings. An overload would flood the log.
+/// The pause between a worker's overrun warnings, so that an overload does not flood the log.
 const PAUSE_TICKS: u32 = 10 * TICKS_PER_SECOND;
 
-/// Cuts the times off a first frame of the form `ID TIMEOUT DEADLINE`. Returns the end of the
-/// timeout.
+/// Reduces a first frame of the form `ID TIMEOUT DEADLINE` to the id. Returns the time at which the
+/// timeout ends.
 pub(super) fn take_deadline(id: &mut Bytes) -> Option<Instant> {
     let length = id.iter().position(|it| *it == b' ')?;
     let timeout = id[length + 1..].split(|it| *it == b' ').next();
@@ -34,7 +34,7 @@ pub(super) struct Overruns {
 }
 
 impl Jobs {
-    /// Runs at each tick.
+    /// Counts new overruns, and reports them if a warning is due. Runs on each tick.
     pub(super) fn report_overruns(&mut self) {
         let overruns = &mut self.overruns;
         for held in self.held.values_mut() {

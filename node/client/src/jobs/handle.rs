@@ -9,16 +9,16 @@ use super::{Affinity, EXPIRED, Job, Jobs, unmarked};
 use crate::link::{Link, Protocol, State, unconfirmed};
 use crate::{ErrorKind, Frames, Result};
 
-/// How long a worker that ends looks for a node that takes its outcomes.
+/// How long a closing worker tries to deliver its outcomes to a node.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Link<Jobs> {
-    /// The next job. After a stop, `None` follows the last one that the nodes have sent.
+    /// The next job. After a stop, returns the jobs that the nodes have already sent, then `None`.
     pub(crate) async fn next_job(&self) -> Result<Option<(Job, Frames)>> {
         self.until(take_job).await
     }
 
-    /// The same as a stream, which ends after an error.
+    /// The stream form of [`Self::next_job`]. The stream ends after an error.
     pub(crate) fn poll_job(&self, context: &Context<'_>) -> Poll<Option<Result<(Job, Frames)>>> {
         self.poll_until(context, |state| {
             let next = take_job(state)?.transpose();
@@ -50,8 +50,8 @@ impl Link<Jobs> {
         state.wake();
     }
 
-    /// Gives up all jobs without an outcome, and ends the link after the earlier outcomes. Returns
-    /// how many were running.
+    /// Abandons all unfinished jobs without reporting outcomes. The link ends once the earlier
+    /// outcomes are sent. Returns how many jobs were running.
     pub(crate) fn abandon(&self) -> usize {
         let mut state = self.lock();
         state.protocol.is_abandoned = true;
@@ -59,7 +59,8 @@ impl Link<Jobs> {
         state.protocol.running
     }
 
-    /// Stops, and waits until the nodes have read the outcomes. Fails if one is lost meanwhile.
+    /// Stops the worker, and waits until the nodes have read its outcomes. Fails if an outcome is
+    /// lost meanwhile.
     pub(crate) async fn close(&self) -> Result<()> {
         let earlier_losses = {
             let mut state = self.lock();
@@ -75,7 +76,7 @@ impl Link<Jobs> {
         earlier_losses.map_or(Ok(()), |it| self.lock().losses.report(it))
     }
 
-    /// Ends a job. `outcome` gets its latest id.
+    /// Ends a job. `outcome` builds the report from the job's latest id.
     pub(crate) fn finish(&self, job: Job, outcome: impl FnOnce(&[u8]) -> Frames) {
         let mut state = self.lock();
         let jobs = &mut state.protocol;

@@ -15,7 +15,8 @@ pub(crate) const REJECT: &[u8] = b"$zmesh.reject";
 pub(crate) const EXPIRED: &[u8] = b"$zmesh.expired";
 pub(crate) const FAIL_REQUEST: &[u8] = b"$zmesh.fail-request";
 
-/// A node that dies takes its last acks with it. Those of this time go to the next node again.
+/// A node that dies loses the last acks that it has received. So acks younger than this are resent
+/// to the next node.
 const RESEND_TIME: Duration = Duration::from_secs(10);
 /// How many outcomes are remembered beyond the credit.
 const EXTRA: usize = 100;
@@ -26,13 +27,13 @@ type Recent = VecDeque<(Instant, Frames)>;
 #[derive(Default)]
 pub(super) struct Outcomes {
     unsent: VecDeque<Frames>,
-    /// Outcomes that a lost node has got, too.
+    /// Outcomes to resend, because the node that received them was lost.
     repeats: VecDeque<Frames>,
     done: Recent,
     rejected: Recent,
-    /// Commands that nodes of earlier releases refuse.
+    /// Sent outcomes whose commands an older node would refuse.
     newer: Recent,
-    /// The number on this connection of the last outcome that cannot be repeated.
+    /// The message number, on this connection, of the last outcome that cannot be resent.
     last_unique: u64,
     limit: usize,
 }
@@ -57,17 +58,19 @@ impl Outcomes {
         !self.repeats.is_empty()
     }
 
-    /// Whether a lost connection could lose an outcome, if the node has read so many messages.
+    /// Whether losing the connection could lose an outcome, given that the node has read
+    /// `confirmed` messages.
     pub(super) fn are_at_risk(&self, confirmed: u64) -> bool {
         self.last_unique > confirmed || !self.unsent.iter().all(is_repeatable)
     }
 
-    /// Stops at an outcome that is over the limits of the node, and replaces it.
+    /// Sends the waiting outcomes. If an outcome exceeds the node's limits, queues a shorter
+    /// replacement and returns the error.
     pub(super) fn send(&mut self, outbox: &mut Outbox) -> Result<()> {
         while outbox.has_room()
             && let Some(outcome) = self.repeats.pop_front().or_else(|| self.unsent.pop_front())
         {
-            // It is left from a lost connection, whose requests have ended.
+            // This outcome is left over from a lost connection, whose requests have ended.
             if outcome.at(0) == EXPIRED && !outbox.features().has_deadlines {
                 continue;
             }
@@ -100,20 +103,20 @@ impl Outcomes {
         self.repeats.extend(recent.map(|it| it.1));
     }
 
-    /// Takes over from a connection that has ended.
+    /// Takes over the outcomes of a connection that has ended.
     pub(super) fn inherit(&mut self, mut other: Self) {
         self.repeats.append(&mut other.repeats);
         self.repeat(&mut other);
         self.unsent.append(&mut other.unsent);
     }
 
-    /// A task runs again. Repeating its rejection would override the new outcome.
+    /// Called when a task is redelivered. Resending its rejection would override the new outcome.
     pub(super) fn forget_rejection(&mut self, task: &[u8]) {
         self.rejected.retain(|it| unmarked(it.1.at(1)) != task);
     }
 
-    /// Returns whether the error refuses a newer command, which is then sent in an older form. Such
-    /// a node refuses each of them, in order.
+    /// If the error refuses a newer command, queues the outcome in an older form and returns true.
+    /// An old node refuses every newer command, in order, so the oldest entry of `newer` matches.
     pub(super) fn fall_back(&mut self, error: &Error) -> bool {
         let is_newer = matches!(error.unknown_command(), Some(RETRY | FAIL_REQUEST));
         if is_newer && let Some((_, refused)) = self.newer.pop_front() {
@@ -127,12 +130,14 @@ impl Outcomes {
     }
 }
 
-/// A repeated failure would count twice, and a request ends with the connection of its worker.
+/// Whether an outcome is safe to resend. A repeated failure would count twice, and a reply is
+/// useless because a request ends with its worker's connection.
 pub(super) fn is_repeatable(outcome: &Frames) -> bool {
     matches!(outcome.at(0), DONE | REJECT)
 }
 
-/// A reply becomes a failure, and a failure loses its reason.
+/// The replacement for an oversized outcome: a reply becomes a failure, and a failure loses its
+/// reason.
 fn shortened(outcome: &Frames, error: &Error) -> Option<Frames> {
     if !outcome.at(0).starts_with(b"$") {
         let reason = format!("the reply is {}", error.text());

@@ -26,7 +26,7 @@ impl BusyTopics {
     }
 }
 
-/// The topic of a single frame ends at its first space.
+/// The topic of a message. In a single-frame message, the topic ends at the first space.
 fn topic_of(message: &Frames) -> &[u8] {
     let first = message.at(0);
     match message.get(1) {

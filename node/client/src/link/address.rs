@@ -6,7 +6,7 @@ use zmesh_handshake::dial::Address;
 
 use crate::{ErrorKind, Result};
 
-/// Takes the same forms as the commands.
+/// Parses an address. Accepts the same forms as the command line.
 pub(super) fn parse(given: &str) -> Result<Address> {
     let text = match given.split_once("://") {
         Some(("ipc", _)) if cfg!(unix) => Some(given.into()),
@@ -25,7 +25,7 @@ fn with_port(text: &str, default: u16) -> Option<String> {
     let is_host = |it: &str| !it.is_empty() && !it.contains('/');
     match text.rsplit_once(':') {
         _ if text.starts_with('[') && text.ends_with(']') => Some(format!("{text}:{default}")),
-        // The end of `::1:5555` is meant as a port.
+        // In `::1:5555`, the last part is meant as a port.
         Some((host, port)) if is_ipv6(text) && !(is_ipv6(host) && port.parse::<u16>().is_ok()) => {
             Some(format!("[{text}]:{default}"))
         }

@@ -17,19 +17,20 @@ use super::open::{Attempt, Connection, DEALER};
 use crate::ErrorKind::{Denied, Timeout};
 use crate::{Error, Result};
 
-/// A node that hangs or joins accepts connections, but does not greet.
+/// A node that hangs or is still joining accepts connections, but sends no greeting.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause between the rounds of a link that has a connection, and looks for a better one.
+/// The pause between search rounds while a link has a connection, but looks for a better node.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
-/// A node that dies in a handshake looks like one that refuses the key, but only once.
+/// How many refusals in a row count as final. A node that dies during a handshake looks as if it
+/// refused the key, but only once.
 const REFUSALS: u32 = 2;
-/// One node that delivers, and two that stand by.
+/// A subscriber connects to at most this many hosts of a name: one delivers, and two stand by.
 const MAX_HOSTS: usize = 3;
 
 /// The result of a search.
 pub(super) struct Opened {
     pub(super) connection: Connection,
-    /// A DEALER connection to the same node, for the notices that other socket types lack.
+    /// An extra DEALER connection to the same node, because other socket types get no notices.
     pub(super) monitor: Option<Connection>,
 }
 
@@ -40,9 +41,9 @@ pub(crate) struct Dialer {
     choice: Range<usize>,
     pub(super) socket_type: &'static str,
     property: Option<(&'static str, Vec<u8>)>,
-    /// The process of each link, or 0, if links must not share one.
+    /// For links that must not share a node: the instance that each link is connected to, or 0.
     instances: Arc<[AtomicU64]>,
-    /// The position of this link among them.
+    /// The index of this link in `instances`.
     slot: usize,
 }
 
@@ -64,8 +65,9 @@ impl Dialer {
         self
     }
 
-    /// One dialer for each address, or several for a single name with several nodes. Two of them
-    /// never connect to the same node, where subscribers with one name would replace each other.
+    /// Returns one dialer per address, or several dialers if the only address is a name with
+    /// several hosts. No two of them connect to the same node, because subscribers with the same
+    /// name would replace each other there.
     pub(crate) async fn each(mut self) -> Vec<Self> {
         let listed = self.nodes.count();
         let count = match &self.nodes.addresses[..] {
@@ -82,12 +84,12 @@ impl Dialer {
         }))
     }
 
-    /// Whether it is one of several dialers from [`Self::each`].
+    /// Whether this is one of several dialers from [`Self::each`].
     pub(super) fn has_rivals(&self) -> bool {
         self.instances.len() > 1
     }
 
-    /// Notes the node of this link. Returns false if another link has it.
+    /// Records which node this link uses. Returns false if another link already uses that node.
     fn claim(&self, metadata: &[u8]) -> bool {
         let Some(own) = self.instances.get(self.slot) else {
             return true;
@@ -106,8 +108,9 @@ impl Dialer {
         is_free
     }
 
-    /// Tries the nodes in turn, beginning after the `last` one of the link. Only while the link
-    /// has no connection does it settle for a node that is not ready, and report why none accepts.
+    /// Tries the nodes in turn, starting after the link's `last` node. While the link has no
+    /// connection, the search also accepts a node that is not ready, and reports why no node
+    /// accepts the client.
     pub(super) async fn search(
         self,
         last: Option<Target>,
@@ -151,14 +154,14 @@ impl Dialer {
                 }
             }
 
-            // The line may be slow.
+            // Allow more time in the next round, because the line may be slow.
             patience = (2 * patience).min(4 * HANDSHAKE_TIMEOUT);
             pause().await;
         }
     }
 
-    /// Tries each socket address of each node once. Prefers a ready node. If none has accepted,
-    /// it returns one error for each.
+    /// Tries each socket address of each node once, and prefers a ready node. If no node accepts,
+    /// returns one error per node.
     async fn round(&self, last: Option<Target>, patience: Duration) -> Result<Opened, Vec<Error>> {
         let start = Start {
             target: last.unwrap_or_else(|| *self.nodes.preferred()),
@@ -187,7 +190,8 @@ impl Dialer {
                     is_taken = true;
                 }
                 Ok(it) => fallback = fallback.or(Some(it)),
-                // A refusal says more than an address of the same name where nothing listens.
+                // Keep a refusal: it says more than the failure of another address of the same
+                // name.
                 Err(_) if errors.get(&index).is_some_and(|it| it.kind() != Timeout) => {}
                 Err(error) => drop(errors.insert(index, error)),
             }
@@ -205,7 +209,7 @@ impl Dialer {
             target,
             patience,
         };
-        // Among the links of `each`, the nodes choose the one that delivers.
+        // The links from `each` need no monitor, because the nodes choose which link delivers.
         let monitor = match has_choice && self.socket_type != DEALER && self.instances.is_empty() {
             true => Some(attempt.open(DEALER, &[]).await?),
             false => None,
@@ -223,7 +227,8 @@ impl Dialer {
     }
 }
 
-/// To how many hosts of a name a subscriber connects. A host can have an address of each family.
+/// How many hosts of a name a subscriber connects to. A host can have both an IPv4 and an IPv6
+/// address, and counts only once.
 fn hosts(sockets: &[SocketAddr]) -> usize {
     match sockets.iter().filter(|it| it.is_ipv4()).count() {
         0 => sockets.len().clamp(1, MAX_HOSTS),

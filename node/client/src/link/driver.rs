@@ -1,7 +1,7 @@
-//! The task of a link: it dials, reads, writes what callers have left, and counts the time.
+//! The driver task of a link: it dials, reads, writes what callers have left, and counts ticks.
 //!
-//! A silent connection is given up only for a new one. Until then, its node may recover with its
-//! messages.
+//! A silent connection is closed only when a new one is open. Until then, its node may recover, so
+//! that no message is lost.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -27,8 +27,8 @@ use crate::{Error, ErrorKind, Event};
 /// How long the last messages of a connection or a link may take.
 const LINGER_TICKS: u32 = 10 * TICKS_PER_SECOND;
 
-/// How long a connection that its node has ended stays open for a reset. A leaving node waits for
-/// the close, and so do all programs of its host.
+/// How long to wait for a TCP reset after the node has ended a connection. The wait is short,
+/// because a leaving node waits for the close, and so do all programs of its host.
 const RESET_TICKS: u32 = TICKS_PER_SECOND / 2;
 
 /// The longest silence before another node is tried.
@@ -58,7 +58,7 @@ pub(super) fn spawn<P: Protocol>(dialer: Dialer, shared: Arc<Shared<P>>) {
 /// How a connection ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// It has no open work, by the word of the node or of the protocol.
+    /// The node or the protocol has confirmed that no work is open.
     Closed,
     /// The node has ended its stream.
     Orderly,
@@ -71,20 +71,20 @@ struct Driver<P: Protocol> {
     shared: Arc<Shared<P>>,
     reporter: Reporter,
     inboxes: Vec<Inbox>,
-    /// Brings the notices for the current connection, if that gets none.
+    /// Receives the node's notices, if the current connection's socket type gets none.
     monitor: Option<Connection>,
     search: Option<Pin<Box<dyn Future<Output = Opened> + Send>>>,
     /// Tells the search whether the current connection works.
     is_connected: Arc<AtomicBool>,
-    /// A connection that its node has closed, with the ticks since then. A leaving node still
-    /// reads it, and the host of a dead one resets it.
+    /// A connection that its node has closed, with the ticks since then. A leaving node still reads
+    /// from it, whereas the host of a dead node resets it.
     former: Option<(Outbox, u32)>,
     /// The node of the last connection.
     node: Option<Target>,
     connections: u64,
     /// The ticks since the last connect.
     ticks: u32,
-    /// The silent ticks after which another connection is tried.
+    /// After this many silent ticks, the link tries another connection.
     patience: u32,
     /// The ticks since the link was told to end.
     lingered: Option<u32>,
@@ -113,7 +113,7 @@ impl<P: Protocol> Driver<P> {
         }
     }
 
-    /// Is ready when the link has ended.
+    /// Does one round of the link's work. Returns `Ready` when the link has ended.
     fn turn(&mut self, context: &mut Context<'_>, is_closed: bool) -> Poll<()> {
         self.read(context);
         self.read_monitor(context);
@@ -126,6 +126,7 @@ impl<P: Protocol> Driver<P> {
                 return Poll::Ready(());
             }
         }
+
         let alive = (state.outbox.as_ref()).filter(|it| it.quiet_ticks() < self.patience);
         let notice = alive.map(Outbox::notice);
         if notice.is_some() {
@@ -134,6 +135,7 @@ impl<P: Protocol> Driver<P> {
         let events = Vec::from_iter(std::iter::from_fn(|| state.protocol.poll_event()));
         drop(state);
         events.into_iter().for_each(|it| self.tell(it));
+
         match notice {
             Some(Notice::Ready) => self.search = None,
             Some(_) => self.dial(true, context),
@@ -170,7 +172,7 @@ impl<P: Protocol> Driver<P> {
         }
     }
 
-    /// The budget of tokio ends the loop if the node sends without a pause.
+    /// Reads all connections. If a node sends without a pause, tokio's task budget ends the loop.
     fn read(&mut self, context: &mut Context<'_>) {
         let mut has_room = self.shared.lock().protocol.has_room();
         let mut index = 0;
@@ -210,7 +212,8 @@ impl<P: Protocol> Driver<P> {
         }
     }
 
-    /// A leaving node ends the connections of other socket types itself, and loses nothing.
+    /// Passes the monitor's notices to the current connection. Drain notices are not passed on: a
+    /// leaving node ends connections of other socket types itself, and loses nothing.
     fn read_monitor(&mut self, context: &mut Context<'_>) {
         while let Some(monitor) = &mut self.monitor
             && let Poll::Ready(notice) = monitor.poll_notice(context)
@@ -267,7 +270,8 @@ impl<P: Protocol> Driver<P> {
         }
 
         let event = Event::Lost(outbox.node().into());
-        // A message may need longer on a slow line, and must not be cut off for ever.
+        // On a slow line, a message may need more time. Double the patience, so that the message is
+        // not cut off on every attempt.
         self.patience = match outbox.is_silent() && outbox.sent() > 0 && outbox.confirmed() == 0 {
             true => MAX_PATIENCE.min(2 * self.patience),
             false => SILENT_TICKS,
@@ -279,7 +283,8 @@ impl<P: Protocol> Driver<P> {
         self.tell(event);
     }
 
-    /// Returns whether the next connection may begin. Its messages should follow those of the last.
+    /// Finishes writing to the former connection. Returns whether the next connection may open,
+    /// whose messages should follow those of the former.
     fn finish_former(&mut self) -> bool {
         let Some((outbox, ticks)) = &mut self.former else {
             return true;
@@ -329,6 +334,7 @@ impl<P: Protocol> Driver<P> {
                     .await
             })
         });
+
         if let Poll::Ready(opened) = search.as_mut().poll(context) {
             self.search = None;
             self.judge_former();
@@ -373,7 +379,7 @@ impl<P: Protocol> Driver<P> {
     }
 }
 
-/// Also runs if the runtime ends, so that no caller waits for ever.
+/// This also runs if the runtime shuts down, so that no caller waits forever.
 impl<P: Protocol> Drop for Driver<P> {
     fn drop(&mut self) {
         self.judge_former();
@@ -401,7 +407,7 @@ impl<P: Protocol> Drop for Driver<P> {
     }
 }
 
-/// Returns the retired connections that should end.
+/// Ticks the protocol and all connections. Returns the retired connections that should end.
 fn tick<P: Protocol>(state: &mut State<P>, is_ping_due: bool) -> Vec<(u64, End)> {
     let mut ended = Vec::new();
     let has_node = state.node().is_some();
@@ -426,7 +432,7 @@ fn tick<P: Protocol>(state: &mut State<P>, is_ping_due: bool) -> Vec<(u64, End)>
     ended
 }
 
-/// Notes why there is no connection. Returns whether this kind of failure is news.
+/// Records why there is no connection. Returns whether the kind of failure has changed.
 fn fail<P: Protocol>(shared: &Shared<P>, error: &Error) -> bool {
     let mut state = shared.lock();
     let before = state.failure.replace(error.clone());

@@ -1,4 +1,4 @@
-//! The reading half of a connection. It finds messages in place.
+//! The reading half of a connection. It parses messages in place, without copying them.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -28,7 +28,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// The number of the connection that has brought it.
+    /// The number of the connection on which the batch arrived.
     pub(crate) fn connection(&self) -> u64 {
         self.connection
     }
@@ -45,7 +45,7 @@ impl Batch {
         self.chunk.len()
     }
 
-    /// Copies small messages, so that one that is kept does not hold the whole buffer.
+    /// Copies small messages, so that keeping a message does not keep the whole buffer alive.
     pub(crate) fn detached(self) -> impl Iterator<Item = Frames> {
         self.spans.map(move |span| {
             Frames::encoded(match span.range().len() < ARENA_BYTES / 4 {
@@ -66,12 +66,12 @@ impl Iterator for Batch {
     }
 }
 
-/// The result of a read, which may have completed nothing.
+/// The result of a read. It is empty if the read has completed no message or command.
 #[derive(Default)]
 pub(super) struct Arrived {
     pub(super) batch: Batch,
     pub(super) commands: Vec<Vec<u8>>,
-    /// It has followed the batch.
+    /// A notice that arrived after the batch.
     pub(super) notice: Option<Notice>,
 }
 
@@ -81,9 +81,9 @@ pub(super) struct Inbox {
     intake: Intake,
     arena: Arena,
     listener: Listener,
-    /// The messages that have followed a notice.
+    /// The messages that arrived after a notice, and are not passed on yet.
     rest: Batch,
-    /// How many of them the listener has seen.
+    /// How many messages of `rest` the listener has already seen.
     seen: usize,
 }
 
@@ -162,7 +162,8 @@ impl Inbox {
         Poll::Ready(Ok(Some(self.until_notice(commands))))
     }
 
-    /// Takes the messages up to the next notice, which changes the meaning of later ones.
+    /// Takes the messages up to the next notice, because a notice changes the meaning of later
+    /// messages.
     fn until_notice(&mut self, commands: Vec<Vec<u8>>) -> Arrived {
         let rest = &mut self.rest;
         let seen = std::mem::take(&mut self.seen);

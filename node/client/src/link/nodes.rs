@@ -13,13 +13,13 @@ use crate::events::Observer;
 use crate::status::Health;
 use crate::{Error, ErrorKind, Result};
 
-/// How far a client has ended.
+/// How far a client's shutdown has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Running,
     /// Workers accept nothing new.
     Stopped,
-    /// No acked send begins, and a close waits for the open ones.
+    /// New acked sends fail, and the close waits for those in progress.
     Closing,
     Closed,
 }
@@ -91,7 +91,7 @@ impl Nodes {
         self.loss.get().cloned().map_or(Ok(()), Err)
     }
 
-    /// The node that was found last. New links begin there.
+    /// The node that was found most recently. New links try it first.
     pub(super) fn preferred(&self) -> MutexGuard<'_, Target> {
         (self.preferred.lock()).unwrap_or_else(PoisonError::into_inner)
     }

@@ -7,20 +7,20 @@ use crate::error::ERROR;
 /// Asks a node for notices.
 pub(super) const NOTICES: &str = "$zmesh.notices";
 
-/// The beginning of the text of a `busy` in the last step of a drain, in all releases.
+/// In the last step of a drain, the text of a `busy` error starts like this in all releases.
 const STOPPING: &[u8] = b"this node is about to";
 
 /// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Notice {
     Ready,
-    /// It can ack nothing, because its links fail or it lacks a replica.
+    /// The node can ack nothing, because its links fail or it lacks a replica.
     Unreachable,
-    /// It drains. Its workers get no more tasks, but it still serves other operations.
+    /// The node is draining. Its workers get no more tasks, but it still serves other operations.
     Leaving,
-    /// It finishes the open work, and answers new operations with `busy`.
+    /// The node finishes the open work, and answers new operations with `busy`.
     Refusing,
-    /// It has answered all that it has executed, and executes nothing more.
+    /// The node has answered everything that it has executed, and executes nothing more.
     Closed,
 }
 
@@ -34,20 +34,20 @@ pub(super) enum Listener {
     Notices,
     /// The node has announced its drain.
     NoticesAndRefusals,
-    /// The node is of an earlier release, so only a refusal shows its drain.
+    /// The node runs an older release, so only a refusal reveals its drain.
     Refusals,
 }
 
 /// A message with news about the node.
 pub(super) struct News {
-    /// `None` for a state of a later release.
+    /// `None` if a newer release has sent a state that this client does not know.
     pub(super) notice: Option<Notice>,
     /// Whether the message also answers an operation.
     pub(super) is_answer: bool,
 }
 
 impl Listener {
-    /// Reads the next message of the connection.
+    /// Checks the connection's next message for news about the node.
     #[inline]
     pub(super) fn read(&mut self, message: &[u8]) -> Option<News> {
         let mut parts = frames(message, 0..message.len()).map(|(_, body)| &message[body]);

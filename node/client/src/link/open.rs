@@ -67,7 +67,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// The next notice, of a connection that gets nothing else. `None` at its end.
+    /// The next notice on a connection that receives nothing else. `None` if the connection has
+    /// ended.
     pub(super) fn poll_notice(&mut self, context: &mut Context<'_>) -> Poll<Option<Notice>> {
         loop {
             self.outbox.write();
@@ -86,12 +87,12 @@ impl Connection {
 pub(super) struct Attempt<'a> {
     pub(super) nodes: &'a Nodes,
     pub(super) target: Target,
-    /// The time for the handshake, and again for the first notice.
+    /// The timeout for the handshake, and again for the first notice.
     pub(super) patience: Duration,
 }
 
 impl Attempt<'_> {
-    /// Fails if the node is in the last step of its drain.
+    /// Opens a connection. Fails if the node is in the last step of its drain.
     pub(super) async fn open(
         &self,
         socket_type: &'static str,
@@ -124,7 +125,7 @@ impl Attempt<'_> {
         let properties = [properties, &self.nodes.program.properties()].concat();
         let shaken = connect_with(&mut stream, socket_type, &properties, keys);
         let shaken = timeout(self.patience, shaken).await;
-        // A node closes without a reason, but greets first unless it is full or leaving.
+        // A node gives no reason when it closes. But it greets first, unless it is full or leaving.
         let has_greeted = stream.reader().limit() < u64::MAX;
         let shaken = shaken.map_err(|_| self.failed(HANGS))?;
         let address = &self.address().text;

@@ -18,17 +18,18 @@ use super::pace::Pace;
 use crate::frames::encode;
 use crate::{Body, Error, ErrorKind, Result};
 
-/// A full batch. Senders wait while one is queued behind another that is being written.
+/// The size of a full batch. Senders wait while a full batch is queued behind the batch that is
+/// being written.
 const BATCH_BYTES: usize = 128 << 10;
 
-/// Fewer messages are not worth a write of their own while more are coming.
+/// While more messages are coming, fewer than this many are not worth a separate write.
 const MIN_HALF: usize = 16;
 
 /// A node that has answered none of three PINGs gets no new messages.
 pub(super) const SILENT_TICKS: u32 = 4 * TICKS_PER_SECOND;
 
-/// Invariant: `confirmed <= asked <= sent`. While bytes wait, the task is woken or waits for the
-/// socket.
+/// Invariant: `confirmed <= asked <= sent`. Whenever bytes are waiting, the driver has been woken
+/// or waits for the socket.
 pub(crate) struct Outbox {
     writer: Writer,
     cipher: Option<Cipher>,
@@ -42,12 +43,13 @@ pub(crate) struct Outbox {
     /// Whole messages and commands.
     queued: BytesMut,
     queued_messages: usize,
-    /// The rest of the batch before them, encrypted if there is a key.
+    /// The unwritten rest of the batch ahead of `queued`, encrypted if there is a key.
     writing: BytesMut,
     is_oversized: bool,
     pace: Pace,
     is_broken: bool,
-    /// Counts of messages. A PING carries one, and its PONG confirms that the node has read them.
+    /// Message counts. A PING carries the count sent so far, and its PONG confirms that the node
+    /// has read that many messages.
     sent: u64,
     asked: u64,
     confirmed: u64,
@@ -81,18 +83,19 @@ impl Outbox {
         }
     }
 
-    /// Passes it to the task of a link.
+    /// Hands the connection to the driver of a link.
     pub(super) fn attach(&mut self, number: u64, driver: Waker) {
         self.number = number;
         self.driver = driver;
     }
 
-    /// The question does not count as a message, because its loss costs nothing.
+    /// This request does not count as a sent message, because losing it costs nothing.
     pub(super) fn ask_for_notices(&mut self) {
         encode(&NOTICES, &mut self.queued);
     }
 
-    /// Whether the node sends notices, and so knows the other commands of that release.
+    /// Whether the node sends notices. If so, it also knows the other commands of the release that
+    /// added them.
     pub(crate) fn has_notices(&self) -> bool {
         self.has_notices
     }
@@ -101,7 +104,7 @@ impl Outbox {
         self.peer.features
     }
 
-    /// The last known state of the node. An unsuitable one counts as unreachable.
+    /// The last known state of the node. An unsuitable node counts as unreachable.
     pub(crate) fn notice(&self) -> Notice {
         match self.notice {
             Notice::Ready if self.is_unsuitable => Notice::Unreachable,
@@ -109,7 +112,7 @@ impl Outbox {
         }
     }
 
-    /// The state as the node has told it.
+    /// The state that the node itself has reported.
     pub(super) fn told_notice(&self) -> Notice {
         self.notice
     }
@@ -126,7 +129,7 @@ impl Outbox {
         &self.peer.address
     }
 
-    /// Counts the connections of a link, from 1.
+    /// The number of this connection within its link, starting at 1.
     pub(crate) fn number(&self) -> u64 {
         self.number
     }
@@ -161,7 +164,7 @@ impl Outbox {
         self.queued.is_empty() && self.writing.is_empty()
     }
 
-    /// Sends a message, also without room. Fails if the node would drop it.
+    /// Sends a message, even if the outbox has no room. Fails if the node would drop the message.
     pub(crate) fn send(&mut self, message: &impl Body) -> Result<()> {
         let start = self.queued.len();
         let count = encode(message, &mut self.queued);
@@ -180,8 +183,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// Writes if half of the `open` questions are queued. In a single batch, they would keep only
-    /// one of the program, the nodes and the worker busy at a time.
+    /// Writes once half of the `open` questions are queued. If all went in a single batch, the
+    /// program, the nodes and the worker would take turns instead of working in parallel.
     pub(crate) fn write_half_of(&mut self, open: usize) {
         if self.queued_messages >= MIN_HALF.max(open / 2) {
             self.write();
@@ -198,7 +201,7 @@ impl Outbox {
         ErrorKind::BadRequest.because(text)
     }
 
-    /// Whether the node has read so many messages. If not, asks it.
+    /// Whether the node has read `count` messages. If not, asks the node for a receipt.
     pub(crate) fn confirm(&mut self, count: u64) -> bool {
         if self.asked < count {
             self.ping();
@@ -207,7 +210,8 @@ impl Outbox {
         self.confirmed >= count
     }
 
-    /// Makes the next receipt wait for a new PONG, which follows all that the node has written.
+    /// Makes the next receipt wait for a new PONG, which arrives after everything that the node has
+    /// written so far.
     pub(super) fn mark(&mut self) {
         self.sent += 1;
     }
@@ -241,15 +245,16 @@ impl Outbox {
         }
     }
 
-    /// The node has shown that it runs.
+    /// Records a sign of life from the node.
     fn heard(&mut self) {
         self.quiet_ticks = 0;
     }
 
-    /// Call it only while the connection is read, or a slow reader would blame its node.
+    /// Call this only while the connection is being read. Otherwise a slow reader would mistake its
+    /// node for silent.
     pub(super) fn tick(&mut self, is_ping_due: bool) {
         let is_in_doubt = self.quiet_ticks > 0 || self.confirmed < self.sent;
-        // A throttled client gets PONGs without asking.
+        // No PING is added to a full outbox, because a throttled client gets PONGs without asking.
         if is_ping_due && is_in_doubt && self.queued.len() < BATCH_BYTES {
             self.ping();
         }
@@ -258,7 +263,8 @@ impl Outbox {
             .saturating_add(self.peer.answers_pings.into());
     }
 
-    /// Writes as much as the socket takes. After an error, the reader finds the end.
+    /// Writes as much as the socket accepts. After a write error, the reading half detects the end
+    /// of the connection.
     pub(super) fn write(&mut self) {
         while !self.is_written() && !self.is_broken {
             let was_blocked = !self.writing.is_empty();
@@ -275,7 +281,8 @@ impl Outbox {
 
             self.pace.note_write(Instant::now());
             if self.is_oversized {
-                // On a slow line, no PING can pass a large message.
+                // On a slow line, PINGs are stuck behind a large message, so write progress counts
+                // as a sign of life.
                 if was_blocked {
                     self.heard();
                 }
@@ -296,8 +303,8 @@ impl Outbox {
         for (start, body) in frames(&self.queued, 0..self.queued.len()) {
             let flags = self.queued[start];
             let body = &self.queued[body];
-            cipher.seal(flags, body.len(), &mut self.writing, |it| {
-                it.extend_from_slice(body)
+            cipher.seal(flags, body.len(), &mut self.writing, |buffer| {
+                buffer.extend_from_slice(body)
             });
         }
 
@@ -307,7 +314,8 @@ impl Outbox {
         }
     }
 
-    /// Whether the node's host has refused data. After the end of a stream, only a write tells.
+    /// Whether the node's host has reset the connection. After the end of the stream, only a write
+    /// reveals a reset.
     pub(super) fn is_reset(&mut self) -> bool {
         let context = &mut Context::from_waker(&self.driver);
         let written = Pin::new(&mut self.writer).poll_write(context, &[]);

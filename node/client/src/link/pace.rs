@@ -3,13 +3,14 @@
 
 use std::time::{Duration, Instant};
 
-/// A message that follows a write sooner than this waits for the task. A write takes about as long.
+/// A message that follows a write sooner than this is left to the driver. A write itself takes
+/// about this long.
 const AFTER_WRITE: Duration = Duration::from_micros(20);
 
-/// If so many messages arrive together, the program will probably send as many in response.
+/// If this many messages arrive together, the program will probably send as many in response.
 const BURST_MESSAGES: usize = 8;
 
-/// For how long after such a burst the responses wait for the task.
+/// For this long after a burst, responses are left to the driver.
 const AFTER_BURST: Duration = Duration::from_micros(200);
 
 /// The recent traffic of a connection.
@@ -36,15 +37,15 @@ impl Pace {
         }
     }
 
-    /// Whether to write after a new message. `is_first` says that no other message is queued. Most
-    /// messages of a stream do not read the clock.
+    /// Whether to write after a new message. `is_first` means that no other message is queued. For
+    /// most messages of a stream, this does not read the clock.
     #[inline]
     pub(super) fn is_due(&mut self, is_first: bool, now: impl Fn() -> Instant) -> bool {
         if self.burst_at.is_none() {
             return is_first && now() - self.written_at >= AFTER_WRITE;
         }
-        // The task cannot run while a worker goes from job to job, so a late response writes the
-        // earlier ones, too.
+        // The driver cannot run while a worker goes from job to job, so a late response also writes
+        // the earlier responses.
         self.burst_at
             .take_if(|at| now() - *at >= AFTER_BURST)
             .is_some()
@@ -55,7 +56,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Which of the messages at these microseconds after an arrival cause a write.
+    /// Sends messages at these times, in microseconds after an arrival. Returns the times that
+    /// cause a write.
     fn writes(arrived: usize, times: &[u64]) -> Vec<u64> {
         let start = Instant::now();
         let at = |micros| start + AFTER_WRITE + Duration::from_micros(micros);

@@ -12,7 +12,7 @@ use crate::{Error, ErrorKind, State, Status};
 /// A link logs its own failure after this time, if the client's other links work.
 const LONELY_TICKS: u32 = 5 * TICKS_PER_SECOND;
 
-/// All that a report depends on. It is cheap to compare.
+/// Everything that a report depends on, in a form that is cheap to compare.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Sight {
     state: State,
@@ -21,14 +21,14 @@ struct Sight {
     is_informed: bool,
 }
 
-/// A move to another node is no change. So a link reports trouble only after a round of its search
-/// has found no ready node.
+/// Reports a link's status. A move to another node is not a change of status, so a link reports
+/// trouble only after a search round has found no ready node.
 pub(super) struct Reporter {
     nodes: Arc<Nodes>,
     link: u64,
     has_notices: bool,
     is_standby: bool,
-    /// The rounds without a ready node, since the link last had one.
+    /// The search rounds that have failed since the link last had a ready node.
     failed_rounds: Arc<AtomicU32>,
     reported: Option<Sight>,
     /// Whether the program reads so slowly that notices wait behind its messages.
@@ -59,7 +59,7 @@ impl Reporter {
         move || _ = rounds.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A short drain can be over before the first round.
+    /// Remembers a drain, because a short drain can be over before the first search round ends.
     pub(super) fn note_drain(&mut self, node: &str) {
         self.leaving = Some(node.into());
     }
@@ -109,7 +109,8 @@ impl Reporter {
             health.tick(Instant::now());
         }
 
-        // The status hides such a failure, as at a node with `max-connections`.
+        // The client's status hides the failure of a single link, for example at a node that has
+        // reached `max-connections`.
         match failure.filter(|_| !self.is_standby && health.status().is_ready()) {
             Some(error) => {
                 self.lonely_ticks = self.lonely_ticks.saturating_add(1);

@@ -14,8 +14,8 @@ use super::{Question, Requests};
 use crate::link::{Link, Protocol};
 use crate::{Frames, Result};
 
-/// The answers to one attempt. Dropping it withdraws a message that is not sent yet, and a request
-/// that no worker has.
+/// The answers to one attempt. Dropping this withdraws a message that is not sent yet, or a request
+/// that no worker has received.
 #[derive(Debug)]
 pub(crate) struct Answers {
     link: Arc<Link<Requests>>,
@@ -58,14 +58,14 @@ impl Drop for Answers {
         if let Some(outbox) = used.filter(|_| attempt.question.needs_withdrawal()) {
             withdraw(self.number, outbox);
         }
-        // Others may have waited behind it.
+        // Other attempts may have been waiting behind this attempt.
         if !state.protocol.schedule.unsent.is_empty() {
             state.wake();
         }
     }
 }
 
-/// Several answers, each within a timeout. An error is the last one.
+/// A sequence of answers, each with its own timeout. An error ends the sequence.
 #[derive(Debug)]
 pub(crate) struct Series {
     answers: Option<Answers>,

@@ -9,7 +9,7 @@ use crate::{Frames, Result};
 /// Invariant: `later` is empty while there is no `next` answer.
 pub(super) struct Attempt {
     pub(super) question: Question,
-    /// The connection that has got the question.
+    /// The connection on which the question was sent.
     pub(super) connection: Option<u64>,
     pub(super) is_answered: bool,
     /// The oldest unread answer. Most attempts get only one, which needs no allocation here.
@@ -43,7 +43,7 @@ impl Attempt {
         }
     }
 
-    /// Whether its next unread answer is no error.
+    /// Whether the next unread answer is a success.
     pub(super) fn has_succeeded(&self) -> bool {
         matches!(self.next, Some(Ok(_)))
     }

@@ -1,4 +1,4 @@
-//! A message that expects answers, and how these are recognized.
+//! A message that expects answers, and how its answers are recognized.
 
 use std::time::Duration;
 
@@ -10,20 +10,21 @@ use crate::{Body, Frames};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Request,
-    /// It changes nothing.
+    /// A read-only message, which is safe to resend.
     Get,
-    /// Nodes deduplicate it, and its answer has this id.
+    /// A message that nodes deduplicate. Its answer carries this id.
     Acked(u128),
 }
 
-/// A message. Without an id, it gets a proxy address, which its answers repeat.
+/// A message that expects answers. If it has no id, it is sent with a proxy address, which its
+/// answers repeat.
 #[derive(Clone, Debug)]
 pub(crate) struct Question {
     pub(super) message: Frames,
     pub(super) kind: Kind,
     /// Which frame names the queue of a push.
     queue_at: Option<u8>,
-    /// The feature that it uses, if nodes without notices lack it.
+    /// The feature that the message uses, if nodes too old for notices lack that feature.
     pub(super) feature: Option<&'static str>,
     /// When the caller of a request stops waiting.
     pub(super) deadline: Option<Instant>,
@@ -50,7 +51,7 @@ impl Question {
         Self::new(Kind::Acked(id), (command, text, rest))
     }
 
-    /// The same with an id as the program has given it.
+    /// Like [`Self::with_id`], but sends the program's id unchanged.
     pub(crate) fn with_plain_id(command: &str, id: &[u8], rest: impl Body) -> Self {
         Self::new(Kind::Acked(number_of(id)), (command, id, rest))
     }
@@ -68,7 +69,7 @@ impl Question {
         }
     }
 
-    /// The caller of a request waits this long from now.
+    /// Sets the caller's deadline to this time from now.
     pub(crate) fn within(mut self, time: Duration) -> Self {
         self.deadline = Instant::now().checked_add(time);
         self
@@ -78,19 +79,20 @@ impl Question {
         Self::new(Kind::Get, message)
     }
 
-    /// Makes it a push to the queue in this frame.
+    /// Marks the message as a push, and says which frame names its queue.
     pub(crate) fn for_queue_at(mut self, frame: u8) -> Self {
         self.queue_at = Some(frame);
         self
     }
 
-    /// Makes it fail at nodes of 0.2.0 and earlier.
+    /// Marks the message as using a newer feature, so that it fails at nodes of 0.2.0 and earlier.
     pub(crate) fn needing(mut self, feature: &'static str) -> Self {
         self.feature = Some(feature);
         self
     }
 
-    /// A node knows of a timeout by itself. It counts that against the service, but no withdrawal.
+    /// Whether to tell the node that the caller has given up. A node detects a timeout by itself,
+    /// and counts it against the service. A withdrawal would not be counted.
     pub(super) fn needs_withdrawal(&self) -> bool {
         self.kind == Kind::Request && self.deadline.is_none_or(|it| Instant::now() < it)
     }
@@ -107,7 +109,7 @@ impl Question {
     }
 }
 
-/// The number by which the answers to an id are found.
+/// Maps an id to the number under which its answers are looked up.
 pub(super) fn number_of(id: &[u8]) -> u128 {
     let text = str::from_utf8(id).ok().filter(|it| it.len() == 32);
     let number = text.and_then(|it| u128::from_str_radix(it, 16).ok());

@@ -1,27 +1,30 @@
 //! The pushes of one connection to one queue: how many may be unanswered, and which must wait.
 //!
-//! A node refuses a push to a full queue, and all later ones until `$zmesh.resume`. They are held
-//! back here, and sent again in order.
+//! A node refuses a push to a full queue, and all later pushes until `$zmesh.resume`. The window
+//! holds these pushes back, and resends them in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::link::{Outbox, TICKS_PER_SECOND};
 
-/// Below the 20 000 tasks and 4 MiB at which a node refuses, so that a burst is sent only once.
+/// The limits stay below the 20 000 tasks and 4 MiB at which a node refuses pushes, so that a burst
+/// is sent only once.
 const MAX_PUSHES: usize = 4000;
 const MAX_BYTES: usize = 3 << 20;
 
 const MAX_PAUSE_TICKS: u32 = TICKS_PER_SECOND;
 
-/// Pushes have the numbers of their attempts. Invariant: a push is sent only if no earlier one is
-/// held, and no later one is unanswered.
+/// Pushes are identified by the numbers of their attempts.
+///
+/// Invariant: a push is sent only if no earlier push is held, and no later push is unanswered.
 #[derive(Default)]
 pub(super) struct Window {
     held: BTreeSet<u64>,
-    /// With their sizes, whose sum is `bytes`.
+    /// The size of each unanswered push. `bytes` is their sum.
     unanswered: BTreeMap<u64, usize>,
     bytes: usize,
-    /// After a refusal, how many may be unanswered: what the node had taken, and one for each ack.
+    /// How many pushes may be unanswered after a refusal: as many as the node had accepted, plus
+    /// one for each ack since.
     limit: Option<usize>,
     /// Whether the node refuses this queue.
     is_refused: bool,
@@ -31,7 +34,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Holds a push back, unless it may be sent now.
+    /// Returns whether a push may be sent now. Otherwise, holds it back.
     pub(super) fn admit(&mut self, number: u64) -> bool {
         let is_next = self.held.first().is_none_or(|it| *it > number);
         let is_admitted = is_next && self.has_room_for(number);
@@ -59,7 +62,7 @@ impl Window {
     /// Lets the node accept pushes again.
     pub(super) fn resume(&mut self, queue: &[u8], outbox: &mut Outbox) {
         if std::mem::take(&mut self.is_refused) {
-            // It is shorter than the refused push.
+            // This message is shorter than the refused push, so it is within the node's limits.
             let _ = outbox.send(&("$zmesh.resume", queue));
         }
     }
@@ -78,7 +81,8 @@ impl Window {
     pub(super) fn note_refusal(&mut self, number: u64) {
         self.remove(number);
         self.held.insert(number);
-        // The refusals of all later pushes follow, and the last one leaves only those taken.
+        // All later pushes will be refused too. After the last refusal, only the accepted pushes
+        // are still unanswered.
         self.limit = Some(self.unanswered.len().max(1));
         if !std::mem::replace(&mut self.is_refused, true) {
             self.pause_ticks = (2 * self.pause_ticks).clamp(1, MAX_PAUSE_TICKS);
@@ -86,7 +90,7 @@ impl Window {
         }
     }
 
-    /// A push has its answer, or was given up.
+    /// Forgets a push that was answered or given up.
     pub(super) fn remove(&mut self, number: u64) {
         match self.unanswered.remove(&number) {
             Some(bytes) => self.bytes -= bytes,

@@ -12,7 +12,7 @@ use crate::{Error, Frames};
 
 /// The unread bytes at which a connection is no longer read.
 const UNREAD_BYTES: usize = 128 << 10;
-/// A drain ends after this silence, if no node confirms its end.
+/// A drain ends after this many silent ticks, if no node confirms its end.
 const DRAIN_TICKS: u32 = 5 * TICKS_PER_SECOND;
 
 pub(super) enum Item {
@@ -24,21 +24,22 @@ pub(super) enum Item {
 /// Invariant: `bytes` is the size of `items`.
 pub(super) struct Feed {
     greeting: Vec<Frames>,
-    /// Ends the deliveries of a connection, and asks for a notice after the last one.
+    /// The messages that end the deliveries on a connection, and ask for a notice after the last
+    /// delivery.
     farewell: Vec<Frames>,
     is_member: bool,
-    /// With the position of this link, if the subscription reports gaps.
+    /// The shared coverage and this link's index, if the subscription reports gaps.
     coverage: Option<(Arc<Coverage>, usize)>,
     is_draining: bool,
     /// Whether the link has only retired connections.
     is_moving: bool,
-    /// The connections that have got the farewell, and those that have not confirmed it.
+    /// The connections that were sent the farewell, and those of them that have yet to confirm it.
     told: BTreeSet<u64>,
     unconfirmed: BTreeSet<u64>,
     /// The last connection whose node has confirmed the member.
     joined: u64,
     ticks: u32,
-    /// The ticks since the subscription last read a message, of any link.
+    /// The ticks since the subscription last read a message from any of its links.
     quiet_ticks: u32,
     drain_ticks: u32,
     /// Whether the reader waits for the next tick.
@@ -110,7 +111,8 @@ impl Feed {
         self.items.is_empty()
     }
 
-    /// Counts the ticks while the link is read. The reader is woken at the next one.
+    /// Returns the tick count, which advances only while the link is read. Also arranges to wake
+    /// the reader at the next tick.
     pub(super) fn await_tick(&mut self) -> u32 {
         self.is_timed = true;
         self.ticks
@@ -124,7 +126,7 @@ impl Feed {
         self.joined = connection.max(self.joined);
     }
 
-    /// The last message of a connection was read, or with `None` that of all.
+    /// Records that the last message of a connection was read. `None` stands for all connections.
     pub(super) fn note_confirmed(&mut self, connection: Option<u64>) {
         (self.unconfirmed).retain(|it| connection.is_some_and(|confirmed| confirmed != *it));
     }
@@ -155,7 +157,7 @@ impl Feed {
                 // A node of 0.2.0 cannot confirm the end, but sends its last messages at once.
                 self.drain_ticks = TICKS_PER_SECOND;
             }
-            // If the node would drop it, it has refused the greeting, too.
+            // If the farewell exceeds the node's limits, the greeting did too.
             let _ = self.farewell.iter().try_for_each(|it| outbox.send(it));
         }
     }
@@ -191,9 +193,10 @@ impl Protocol for Feed {
         }
 
         if self.is_member {
-            // A node can be too busy for a member.
+            // Join again, because the node may have been too busy to accept the member.
             self.handle_connect(outbox);
-            // It confirms a member only once, so a gap on the same connection needs another answer.
+            // A node confirms a member only once, so a gap on the same connection needs a sync to
+            // end it.
             if self.joined == outbox.number() && outbox.has_notices() && self.awaits_confirmation()
             {
                 let _ = outbox.send(&("$zmesh.sync", AFTER_GAP));
@@ -201,11 +204,12 @@ impl Protocol for Feed {
         } else if self.quiet_ticks >= TICKS_PER_SECOND
             && self.unconfirmed.contains(&outbox.number())
         {
-            // A full queue can drop the notice.
+            // Repeat the farewell, because a full queue at the node can drop its confirmation.
             self.told.remove(&outbox.number());
             self.take_leave(outbox);
         } else if self.awaits_confirmation() {
-            // It can also drop `$zmesh.ready`, and a node that was only silent sends none.
+            // Ask for `$zmesh.ready` again. A full queue can drop it too, and a node that was only
+            // silent does not resend it.
             let request = [false, true].map(|it| subscription(READY, it));
             let _ = request.iter().try_for_each(|it| outbox.send(it));
         }
@@ -215,7 +219,8 @@ impl Protocol for Feed {
         self.is_moving = true;
     }
 
-    /// A member leaves its old node only when all nodes know the new one, so that its group stays.
+    /// A member leaves its old node only when all nodes know its new connection, so that its group
+    /// survives.
     fn tick_retired(&mut self, outbox: &mut Outbox) -> bool {
         if self.is_moving {
             self.tick();

@@ -1,4 +1,4 @@
-//! The times in which no node had a subscription.
+//! Detects gaps: the periods in which no node had a subscription.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,13 +18,13 @@ pub(super) struct Coverage {
 
 #[derive(Debug, Default)]
 struct Connections {
-    /// The position of the link, and the number of its connection.
+    /// The working connections, as pairs of link index and connection number.
     working: BTreeSet<(usize, u64)>,
-    /// How often the last of them has stopped working, or their nodes were cut off from the mesh.
+    /// How often the last working connection has failed, or the nodes were cut off from the mesh.
     interruptions: u64,
-    /// The cuts of the client that are counted.
+    /// How many of the client's cuts from the mesh are already counted.
     cuts: u64,
-    /// The begin of the gap that is not reported yet.
+    /// The start of the gap that is not reported yet.
     gap_since: Option<Instant>,
 }
 
@@ -37,7 +37,7 @@ impl Connections {
 
 impl Coverage {
     pub(super) fn new(nodes: &Arc<Nodes>) -> Self {
-        // A cut that lasts also concerns a new subscription.
+        // If the client is cut off right now, that cut counts for the new subscription too.
         let is_cut_off = nodes.health.is_cut_off();
         let connections = Mutex::new(Connections {
             cuts: nodes.health.cuts() - u64::from(is_cut_off),
@@ -94,18 +94,20 @@ impl Gaps {
         self.count
     }
 
-    /// Whether an interruption since the last call has made the confirmations so far worthless.
+    /// Whether there was an interruption since the last call, which voids all earlier
+    /// confirmations.
     pub(super) fn take_interruption(&mut self) -> bool {
         let interruptions = self.coverage.lock().interruptions;
         std::mem::replace(&mut self.interruptions, interruptions) != interruptions
     }
 
-    /// Whether a notice from this connection says something about the present.
+    /// Whether this connection still works, so that its notices are current.
     pub(super) fn is_working(&self, link: usize, connection: u64) -> bool {
         self.coverage.lock().working.contains(&(link, connection))
     }
 
-    /// Every node knows the subscription. Returns when the gap before that began, if there was one.
+    /// Called when every node knows the subscription. Returns the start of the gap that this ends,
+    /// if any.
     pub(super) fn end(&self) -> Option<Instant> {
         let is_cut_off = self.coverage.nodes.health.is_cut_off();
         let mut all = self.coverage.lock();

@@ -39,7 +39,7 @@ impl Client {
             return Err(ErrorKind::BadRequest.because(text));
         }
         let prefixes = Vec::from_iter(prefixes.iter().map(Vec::as_slice));
-        // Only its notices tell of a node that is cut off from the mesh.
+        // Open a connection with notices. Only they reveal that a node is cut off from the mesh.
         self.session.lane(Lane::Calls);
         self.subscribe_as(Kind::Subscriber, &prefixes).await
     }
@@ -51,9 +51,9 @@ impl Client {
         subscription.map(Watcher)
     }
 
-    /// Shares the messages of a prefix with the other members of a group, without acks: messages
-    /// that a member has not read are lost when it is dropped. [`Subscription::drain`] reads them,
-    /// and [`Self::work`] loses none.
+    /// Shares the messages of a prefix with the other members of a group, without acks. If a member
+    /// is dropped, its unread messages are lost. [`Subscription::drain`] reads them first, and
+    /// [`Self::work`] loses none.
     pub async fn subscribe_group(
         &self,
         prefix: impl AsRef<[u8]>,
@@ -79,17 +79,18 @@ impl Client {
     }
 
     /// Like [`Self::subscribe_raw`] with the topics `$zmesh.denied`, `$zmesh.dropped` and
-    /// `$zmesh.ready`, but at all nodes if the client may have a name. No edge waits for it.
+    /// `$zmesh.ready`, but subscribes at all nodes if the client may have a name. No edge's outbox
+    /// waits for this subscriber.
     #[doc(hidden)]
     pub async fn subscribe_all(&self, prefixes: &[&[u8]]) -> Result<Subscription> {
         let dialers = self.dialer("SUB").each().await;
         let name = self.subscriber_name();
         if dialers.len() > 1 {
-            // Nodes of 0.2.0 report only the denials before the name.
+            // Nodes of 0.2.0 report denials only for the topics that precede the name.
             let topics = [&[CASUAL, DENIED, DROPPED], prefixes, &[&name, TERM, READY]].concat();
             let mut all = self.subscription(Kind::Raw, with_feeds(dialers, &topics)?, prefixes);
             all.name = Some(name);
-            // Other errors come again with the first read.
+            // Ignore other errors here, because the first read returns them again.
             if !(all.ready(NAME_TIMEOUT).await).is_err_and(|_| all.is_name_denied) {
                 all.is_ready = true;
                 return Ok(all);
@@ -108,7 +109,7 @@ impl Client {
             let mut all = self.subscription(kind, links, prefixes);
             all.name = Some(name);
             let ready = all.ready(self.timeout).await;
-            // A program that lists one address needs no permission for its name.
+            // If the program lists one address and its name is denied, use a single link.
             if !all.is_name_denied || self.session.nodes.count() > 1 {
                 return ready.map(|()| all);
             }
@@ -153,8 +154,8 @@ fn with_feeds(dialers: Vec<Dialer>, prefixes: &[&[u8]]) -> Result<Vec<(Dialer, F
     Ok(dialers.into_iter().map(with_feed).collect())
 }
 
-/// Leaves out the prefixes that a shorter one covers, whose last values would arrive twice. System
-/// topics come first, so that the confirmation of the others also holds for them.
+/// Leaves out each prefix that a shorter prefix covers, because its last values would arrive twice.
+/// System topics come first, so that the confirmation of the other prefixes also covers them.
 pub(super) fn widest(prefixes: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
     let is_system = |it: &[u8]| it.starts_with(SYSTEM);
     let mut widest = Vec::from_iter(prefixes.iter().map(AsRef::as_ref));
@@ -163,7 +164,7 @@ pub(super) fn widest(prefixes: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
     widest
 }
 
-/// The message that subscribes to a prefix, or cancels that.
+/// The message that subscribes to a prefix, or unsubscribes from it.
 pub(super) fn subscription(prefix: &[u8], subscribes: bool) -> Frames {
     Frames::new([&[u8::from(subscribes)], prefix].concat())
 }

@@ -1,7 +1,8 @@
 //! Compares the snapshots of the nodes with what a watcher has passed on.
 //!
-//! The program's state is right if one node has sent everything since the beginning of a complete
-//! snapshot, and the topics that it has not named are deleted. Otherwise, the watcher asks again.
+//! The program's state is correct under two conditions: a single node has sent everything since the
+//! start of a complete snapshot, and the topics that this node has not named are deleted.
+//! Otherwise, the watcher asks for another snapshot.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasher;
@@ -12,12 +13,13 @@ use super::Change;
 use crate::values::topic_and_value;
 use crate::{Frames, Message};
 
-/// After so many marks in a row, which come once a second, no other node delivers.
+/// A delivering node sends a mark once a second. After this many in a row from one node, no other
+/// node is delivering.
 const MARKS_ALONE: u32 = 3;
-/// A watcher remembers so many topics beyond twice those of its last snapshot.
+/// A watcher remembers twice as many topics as its last snapshot had, plus this many.
 const SPARE_TOPICS: usize = 1_000_000;
 
-/// A link, its connection, and a term.
+/// Where a message came from: link index, connection number and term number.
 pub(super) type Source = (usize, u64, u64);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,12 +32,13 @@ enum Phase {
     Reconciled,
 }
 
-/// Invariant: `topics` has the values that the program has after `changes`.
+/// Invariant: `topics` matches the values that the program will have after reading `changes`.
 #[derive(Debug, Default)]
 pub(super) struct Reconciler {
     prefix: String,
     changes: VecDeque<Change>,
-    /// The hash of each value, and the number of the last snapshot that has begun before it.
+    /// For each topic: the hash of its value, and the number of the last snapshot that began before
+    /// the value arrived.
     topics: HashMap<Vec<u8>, (u64, u64)>,
     reconciled_topics: usize,
     snapshot: u64,
@@ -44,7 +47,8 @@ pub(super) struct Reconciler {
     source: Source,
     marks: u32,
     is_caught_up: bool,
-    /// Until then: the sources that have announced a snapshot, and those that have begun one.
+    /// Until the watcher has caught up: the sources that have announced a snapshot, and those that
+    /// have begun one.
     pending: BTreeSet<Source>,
     begun: BTreeSet<Source>,
 }
@@ -65,7 +69,7 @@ impl Reconciler {
         self.is_caught_up
     }
 
-    /// The next messages are from this source.
+    /// Sets the source of the messages that follow.
     pub(super) fn handle_source(&mut self, source: Source) {
         if std::mem::replace(&mut self.source, source) != source {
             self.phase = Phase::Unsure;
@@ -171,7 +175,8 @@ impl Reconciler {
 mod tests {
     use super::*;
 
-    /// A number is a source, `a=1` a message, and any other word a mark.
+    /// Plays a script, in which a number is a source, `a=1` is a message, and any other word is a
+    /// mark.
     fn play(script: &str) -> String {
         let (mut reconciler, mut seen) = (Reconciler::new(b""), Vec::new());
         for word in script.split(' ') {

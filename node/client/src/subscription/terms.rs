@@ -1,8 +1,9 @@
 //! Reads the links of a subscription in the order of their terms.
 //!
-//! A node marks where it begins and ends to deliver. The messages of a later term wait until the
-//! earlier one has ended, by its mark or with its connection. Otherwise an older value could be
-//! read last. Nodes of 0.2.0 send no marks, so their terms begin with their first message.
+//! A *term* is a period in which one node delivers. The node sends a mark at its start and at its
+//! end. The messages of a later term wait until the earlier term has ended, by its mark or with its
+//! connection. Otherwise an older value could be read last. Nodes of 0.2.0 send no marks, so their
+//! terms begin with their first message.
 
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::reconciler::Source;
 use crate::link::{Batch, Link, Protocol, State};
 use crate::{Error, Frames, Result};
 
-/// How long later terms wait for a silent node that has not ended its own.
+/// How long later terms wait for a silent node that has not ended its term.
 const SILENT_TICKS: u32 = 3;
 /// How long a ready subscription waits for nodes that neither answer nor refuse.
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +36,7 @@ pub(super) struct Terms {
 #[derive(Debug)]
 struct Cursor {
     link: Link<Feed>,
-    /// Its next message, and the rest of that batch.
+    /// The link's next message, and the rest of that message's batch.
     head: Option<Frames>,
     rest: Batch,
     term: Option<Term>,
@@ -45,9 +46,9 @@ struct Cursor {
 struct Term {
     number: u64,
     is_marked: bool,
-    /// The tick of its link at which later terms began to wait for it.
+    /// The link's tick count when later terms last checked on this term.
     awaited_since: Option<u32>,
-    /// For how many ticks they have waited before.
+    /// How many ticks later terms have waited for this term so far.
     waited: u32,
 }
 
@@ -68,8 +69,8 @@ impl Terms {
         }
     }
 
-    /// The next message or notice. Before a subscription `is_ready`, one refusal ends it if no
-    /// other node answers.
+    /// The next message or notice. Until the subscription `is_ready`, a single refusal is an error
+    /// if no other node answers.
     #[inline]
     pub(super) fn poll_next(
         &mut self,
@@ -82,7 +83,7 @@ impl Terms {
         }
     }
 
-    /// The last message was a mark.
+    /// Starts or ends the current link's term. Call this if the last message was a mark.
     pub(super) fn handle_mark(&mut self, mark: &Frames) {
         let cursor = &mut self.cursors[self.current];
         cursor.rest = std::mem::take(&mut self.batch);
@@ -99,12 +100,13 @@ impl Terms {
         )
     }
 
-    /// Passes the link of the last message, and the number of its connection.
+    /// Calls `with` with the link that brought the last message, and the number of its connection.
     pub(super) fn with_current<T>(&self, with: impl FnOnce(&mut State<Feed>, u64) -> T) -> T {
         with(&mut self.cursors[self.current].link.lock(), self.connection)
     }
 
-    /// The last message has confirmed the end of a drain. Of several links, only one delivers.
+    /// Called when the last message has confirmed the end of a drain. With several links, this
+    /// counts for all of them, because only one link delivers.
     pub(super) fn note_drained(&self) {
         let connection = (self.cursors.len() == 1).then_some(self.connection);
         for cursor in &self.cursors {
@@ -124,8 +126,8 @@ impl Terms {
     pub(super) async fn standbys(&self) {
         let all = async {
             for index in (0..self.cursors.len()).filter(|it| *it != self.current) {
-                let is_known = self.cursors[index].link.until(|it| {
-                    (it.has_failed() || it.outbox.is_some() && it.settle()).then_some(())
+                let is_known = self.cursors[index].link.until(|state| {
+                    (state.has_failed() || state.outbox.is_some() && state.settle()).then_some(())
                 });
                 is_known.await;
             }
@@ -162,7 +164,7 @@ impl Terms {
         Poll::Ready(Ok(head))
     }
 
-    /// No link has a message. Is ready if none will come.
+    /// Called when no link has a message. Returns `Ready` if no message will ever come.
     fn poll_end(&mut self, is_ready: bool) -> Poll<Error> {
         let mut failure = None;
         let mut has_hope = false;
@@ -171,7 +173,7 @@ impl Terms {
             let state = cursor.link.lock();
             is_drained &= state.protocol.is_drained();
             match state.protocol.refusal.clone().or(state.check().err()) {
-                // It has arrived since the link was found empty, and has woken the reader.
+                // A message has arrived since the link was found empty, and has woken the reader.
                 _ if !state.protocol.is_empty() => has_hope = true,
                 Some(error) => failure = Some(error),
                 None => has_hope |= is_ready || !state.has_failed(),
@@ -188,7 +190,7 @@ impl Terms {
 }
 
 impl Cursor {
-    /// Finds its next message, and the term of that.
+    /// Finds the link's next message, and the term that the message belongs to.
     fn advance(&mut self, context: &Context<'_>, highest: &mut u64) {
         while self.head.is_none() {
             match self.rest.next() {
@@ -219,7 +221,7 @@ impl Cursor {
         item
     }
 
-    /// Is ready if the term with this number need not wait for this link.
+    /// Returns `Ready` if the term with this number need not wait for this link.
     fn poll_passed(&mut self, number: u64) -> Poll<()> {
         let Some(term) = self.term.as_mut().filter(|it| it.number < number) else {
             return Poll::Ready(());
@@ -232,14 +234,14 @@ impl Cursor {
         if term.waited < SILENT_TICKS {
             return Poll::Pending;
         }
-        // Without marks, its next messages may as well belong to a later term.
+        // If the node sends no marks, its next messages may belong to a later term.
         self.term.take_if(|it| !it.is_marked);
         Poll::Ready(())
     }
 }
 
 impl Term {
-    /// The term that begins with a mark, unless that ends one.
+    /// The term that this mark starts, or `None` if the mark ends a term.
     fn marked(mark: &Frames, highest: &mut u64) -> Option<Self> {
         let number: u64 = mark.text(1).parse().ok()?;
         *highest = number.max(*highest);

@@ -27,8 +27,8 @@ pub enum Change {
         /// The topic.
         topic: Vec<u8>,
     },
-    /// All values have arrived that existed at the start. It comes once, also if there were none.
-    /// It waits while values may be missing.
+    /// All values that existed at the start have arrived. This item comes exactly once, even if
+    /// there were no values. It is delayed while values may be missing.
     CaughtUp,
 }
 
@@ -38,8 +38,8 @@ pub enum Change {
 pub struct Watcher(pub(super) Subscription);
 
 impl Watcher {
-    /// The next item, or `None` after [`Client::close`](crate::Client::close). Cancelling it loses
-    /// none.
+    /// The next item, or `None` after [`Client::close`](crate::Client::close). Cancelling the
+    /// future loses no item.
     pub async fn receive(&mut self) -> Result<Option<Change>> {
         poll_fn(|context| self.poll_change(context)).await
     }

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 /// A node is killed if it is not ready after this time.
 const START_TIME: Duration = Duration::from_secs(60);
 
-/// The pause between two looks at a node that stops.
+/// The polling interval while waiting for a node to stop.
 const PAUSE: Duration = Duration::from_millis(10);
 
 const PORT_FLAGS: [&str; 3] = ["--port", "--gossip-port", "--link-port"];
@@ -24,7 +24,8 @@ pub struct Node {
     pub(super) flags: Vec<String>,
     process: Process,
     ports: Ports,
-    /// Sockets that do not listen. They keep the ports from other tests while the node restarts.
+    /// Bound sockets that do not listen. They keep other tests from taking the ports while the node
+    /// restarts.
     _reserved: Vec<TcpSocket>,
 }
 
@@ -40,7 +41,7 @@ impl Node {
         let mut reserved = Vec::new();
         let mut port_flags = Vec::new();
         for flag in PORT_FLAGS {
-            // Only Linux lets a node listen beside such a socket.
+            // Only Linux lets a node listen on a port that such a socket has reserved.
             let mut port = 0;
             if cfg!(target_os = "linux") {
                 let socket = reserve_port()?;
@@ -59,7 +60,7 @@ impl Node {
         })
     }
 
-    /// Its `HOST:PORT` for clients and HTTP.
+    /// The node's `HOST:PORT` for clients and HTTP.
     pub fn address(&self) -> String {
         self.ports.client.to_string()
     }
@@ -138,7 +139,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It fails only for a process that has ended.
+        // Killing fails only if the process has already ended.
         let _ = self.kill();
     }
 }

@@ -1,4 +1,4 @@
-//! The members that are listed but take no part, and whether the mesh can lack their data.
+//! Finds the members that are listed but absent, and judges whether the mesh may lack their data.
 
 use zmesh_core::core::Core;
 use zmesh_core::mesh::{Copies, Instance};
@@ -9,14 +9,15 @@ use crate::gossip::view::View;
 /// What one node knows about the dead and the unreachable members.
 #[derive(Debug, Default)]
 pub(super) struct Absent {
-    /// Those that may have had last copies.
+    /// The absent members that may have held the last copy of some data.
     pub(super) with_last_copies: Vec<String>,
-    /// All of them, unless the copies of each are known to be replaced. The replicas have
-    /// everything of one member, so it takes two to raise a doubt.
+    /// All absent members, or none if the copies of each are known to be replaced. The replicas
+    /// cover the loss of a single member, so data is in doubt only if two are absent.
     pub(super) doubted: Vec<String>,
-    /// There are two or more, and no operator has accepted the loss of their data.
+    /// Whether two or more members are doubted, and no operator has accepted the loss of their
+    /// data.
     pub(super) is_open: bool,
-    /// That doubt may end within seconds.
+    /// Whether the doubt may be resolved within seconds.
     pub(super) is_undecided: bool,
 }
 
@@ -28,7 +29,8 @@ impl Absent {
         let mut is_doubted = false;
         for member in members {
             let copies = core.copies_of(Instance(member.nonce));
-            // The mark of a dead member reaches the nodes that cannot judge it.
+            // A dead member counts as replaced only by its mark, which also reaches the nodes that
+            // cannot judge this themselves.
             if !(member.is_replaced() || member.is_live() && copies == Copies::Replaced) {
                 is_doubted = true;
                 absent.is_open |= copies != Copies::Missing || core.is_loss_open(&member.name);

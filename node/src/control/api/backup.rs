@@ -26,13 +26,16 @@ use crate::driver::Driver;
 use crate::events::wall_clock_ms;
 use crate::report::current as report;
 
-/// The largest page or part: one message of the largest size, or the messages of one topic.
+/// The size limit of a page or part. It fits one message of the largest size, or the messages of
+/// one topic.
 pub(super) const MAX_BYTES: usize = 2 << 30;
 
-/// How long a part is repeated while its queues move, and how long a node waits for its commit.
+/// How long a part is retried while its queues move, and how long a node waits for the part to
+/// commit.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Far beyond any wall clock, and low enough to add delays to.
+/// The highest accepted `wall_ms`: far beyond any real time, but low enough that adding a delay
+/// cannot overflow.
 const LATEST_MS: u64 = 1 << 48;
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
@@ -40,17 +43,17 @@ const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What one node has added of a part.
+/// What one node has restored from a part.
 #[derive(Deserialize, Serialize)]
 struct Accepted {
     counts: Restored,
-    /// The positions of its queues in the part.
+    /// The indexes, within the part, of the queues that the node has restored.
     queues: Vec<usize>,
 }
 
 #[derive(Deserialize)]
 pub(super) struct PlanQuery {
-    /// A node whose data is moving takes part, and names itself as missing.
+    /// If set, a node whose data is moving still takes part, and lists itself as missing.
     #[serde(default)]
     partial: bool,
 }
@@ -60,13 +63,13 @@ pub(super) struct PageQuery {
     node: Option<String>,
     #[serde(default)]
     cursor: String,
-    /// The wall clock that dates the rows, in place of the node's.
+    /// The wall clock time by which the rows are dated, instead of the node's own clock.
     wall_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
 pub(super) struct PartQuery {
-    /// Finished tasks and values return under new ids.
+    /// If set, finished tasks and values are restored under new ids.
     #[serde(default)]
     again: bool,
 }
@@ -122,7 +125,8 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
     let is_steady = live
         .clone()
         .all(|it| it.in_view() || it.standby().is_some() && !it.leaving);
-    // A member that was found dead in between has a new incarnation.
+    // The incarnation is included, because it changes if a member was declared dead in the
+    // meantime.
     let mut live = Vec::from_iter(live.map(|it| (it.nonce, it.incarnation, it.in_view())));
     live.sort_unstable();
 
@@ -157,7 +161,7 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
     }))
 }
 
-/// One page of this node or another one.
+/// One page of the backup of this node, or of the node that the query names.
 pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -> Answer {
     if let Some(name) = query.node.filter(|it| *it != shared.name) {
         let Some(other) = shared.others().into_iter().find(|it| it.name == name) else {
@@ -174,6 +178,7 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
             Err(error) => unavailable(error),
         });
     }
+
     let Ok(cursor) = BASE64.decode(&query.cursor) else {
         return Ok(malformed("the cursor must be `next` of the last page"));
     };
@@ -188,14 +193,15 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
         return Ok(malformed("the cursor must be `next` of the last page"));
     };
 
-    // This is a `report::BackupPage`. Base64 has nothing to escape, and the search for that would
-    // take most of this thread's time.
+    // This is a `report::BackupPage`, written by hand. Base64 needs no escaping, and scanning it
+    // for escapes would take most of this thread's time.
     let rows = BASE64.encode(page.rows.to_bytes());
     let next = serde_json::Value::from(page.next.map(|it| BASE64.encode(it)));
     Ok((JSON, format!(r#"{{"rows":"{rows}","next":{next}}}"#)).into_response())
 }
 
-/// Adds a part of a backup at all nodes, until each of its tasks and topics has had one owner.
+/// Restores a part of a backup at all nodes. Repeats until each task and topic of the part was
+/// accepted by exactly one owner.
 pub(super) async fn restore(
     State(shared): Asked,
     Query(query): Query<PartQuery>,
@@ -226,7 +232,8 @@ pub(super) async fn restore(
             return Ok(Json(all).into_response());
         }
 
-        // With `again`, tasks that workers finish meanwhile would be added once more.
+        // Leave out the restored queues. With `again`, tasks that workers finish in the meantime
+        // would be added a second time.
         part.remove_queues(&queues);
         body = part.to_bytes().into();
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -237,7 +244,7 @@ pub(super) async fn restore(
     ))
 }
 
-/// Adds a part at this node, for the node that an operator has asked.
+/// Restores a part at this node, on behalf of the node that received the operator's request.
 pub(super) async fn restore_here(
     State(shared): Asked,
     Query(query): Query<PartQuery>,
@@ -252,7 +259,7 @@ pub(super) async fn restore_here(
     })
 }
 
-/// Adds what this node owns of a part. Returns the counts, if it is committed in time.
+/// Restores what this node owns of a part. Returns `None` unless the change is committed in time.
 async fn add(shared: &Shared, part: Rows, again: bool) -> Result<Option<Accepted>, Stopping> {
     let add = move |driver: &Driver| driver.input(|core, now| core.add_backup(part, again, now));
     let added = Arc::new(shared.data.ask(add).await.ok_or(Stopping)?);

@@ -21,12 +21,12 @@ use crate::zmtp::CloseReason;
 /// How many slow connections an overview lists at most.
 const SLOW_LISTED: usize = 10;
 
-/// How many prefixes, work queues and services of a client are listed, and how many bytes of each.
-/// Only prefixes can be longer.
+/// How many prefixes, work queues and services of a client are listed, and how many bytes of each
+/// name. Only prefixes can exceed that length.
 const NAMES_LISTED: usize = 5;
 const NAME_BYTES: usize = 255;
 
-/// How long a subscriber is listed after it has dropped a message.
+/// How long a subscriber stays listed as slow after one of its messages was dropped.
 const LATELY: Time = Time::from_secs(60);
 
 #[derive(Deserialize)]
@@ -48,7 +48,8 @@ pub(super) async fn connections(State(shared): Asked, Query(query): Query<ListQu
 #[derive(Deserialize)]
 pub(super) struct ClientQuery {
     id: u32,
-    /// Its address. After a restart of the node, another client can have the id.
+    /// The client's address. It guards against closing another client that got the same id after a
+    /// restart of the node.
     peer: Option<String>,
 }
 
@@ -104,8 +105,8 @@ pub(in crate::control) fn longest_lag(driver: &Driver) -> Time {
     lags.max().unwrap_or_default()
 }
 
-/// Subscribers that are stuck or far behind, or whose queue is full or dropped something lately;
-/// those with the most bytes first.
+/// Subscribers that are stuck or far behind, or whose queue is full or has recently dropped
+/// messages. The largest queues come first.
 pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
     let now = driver.now();
     let clients = driver.clients.borrow();
@@ -135,8 +136,7 @@ pub(super) fn list_connections(driver: &Driver) -> Vec<report::Connection> {
     described.collect()
 }
 
-/// Counts of the replies, requests and tasks that a client was given, and of those that wait for
-/// it.
+/// Counts the replies, requests and tasks that were delivered to a client or are waiting for it.
 fn outbound_stats(driver: &Driver, id: ClientId) -> OutboundStats {
     let mut outbound = driver.read(|core| core.reply_stats(id));
     let tasks = driver.read(|core| core.queues().outbound_stats(id));
@@ -176,8 +176,7 @@ fn describe(
     let services = driver.read(|core| Names::of(core.services().services_of(id)));
     let follows = driver.read(|core| Names::of(core.services().followed_by(id)));
     let unwritten = info.connection.borrow().unwritten();
-    // Requesters, workers and pushers send and receive other messages than publishers and
-    // subscribers.
+    // Requests, replies and tasks are counted separately from published messages.
     let outbound = outbound_stats(driver, id);
     let taken = match info.kind {
         ClientKind::Publisher | ClientKind::Subscriber => stats.taken_messages,

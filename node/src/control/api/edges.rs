@@ -51,7 +51,7 @@ struct Prefixed {
     prefix: String,
 }
 
-/// Lets a request about values wait until an edge has them.
+/// Delays a request for values until this edge has fetched them from its hub.
 pub(in crate::control) async fn fetch_values(
     State(shared): Asked,
     request: Request,

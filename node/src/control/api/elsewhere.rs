@@ -30,10 +30,10 @@ use crate::zmtp::tunnel;
 /// How long another node may take to answer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The longest round trip that extends this time.
+/// Round trips extend [`TIMEOUT`], but count only up to this length.
 const LONGEST_ROUND_TRIP: Duration = Duration::from_millis(2200);
 
-/// The time for an encrypted connection and one request to a member, in addition to a timeout.
+/// The extra time allowed for opening an encrypted connection to a member and sending one request.
 pub(super) fn travel_time(known: &Known) -> Duration {
     5 * known.rtt.unwrap_or_default().min(LONGEST_ROUND_TRIP)
 }
@@ -51,30 +51,30 @@ const AT_A_TIME: usize = 32;
 #[derive(Clone)]
 pub(super) struct Other {
     pub(super) name: String,
-    /// `host:port` of its client address.
+    /// `host:port` of the member's client address.
     pub(super) client: String,
     /// How to send an encrypted request, if the mesh has a key.
     secret: Option<Secret>,
     timeout: Duration,
     instance: Instance,
     is_unreachable: bool,
-    /// Knows the route of the link to it.
+    /// The data thread, which knows whether the link to the member is relayed.
     data: DataHandle,
 }
 
 /// Address and secrets for encrypted requests to another node.
 #[derive(Clone, Debug)]
 struct Secret {
-    /// `host:port` of its link port, where everything is encrypted.
+    /// `host:port` of the node's link port, where everything is encrypted.
     link: String,
     keys: Keys,
-    /// The password of its HTTP API.
+    /// The password of the node's HTTP API.
     token: String,
 }
 
 impl Shared {
-    /// The other members that take part in operations, sorted by name. One that nobody can link to
-    /// owns nothing, and nobody waits for it.
+    /// The other members that take part in operations, sorted by name. Unreachable members are left
+    /// out, because they own nothing and nobody waits for them.
     pub(super) fn others(&self) -> Vec<Other> {
         let mut others = self.living_others();
         others.retain(|it| !it.is_unreachable);
@@ -144,7 +144,8 @@ async fn ask_for<T: DeserializeOwned>(
 }
 
 impl Other {
-    /// Where requests go. With a key, that is not the client port.
+    /// The address and port for requests: the link port if the mesh has a key, otherwise the client
+    /// port.
     fn route(&self) -> (&str, Port) {
         match &self.secret {
             Some(secret) => (&secret.link, Port::Link),
@@ -152,7 +153,7 @@ impl Other {
         }
     }
 
-    /// Connects to its HTTP API, by the same route as the link.
+    /// Connects to the member's HTTP API, by the same route as the link.
     async fn connect(&self) -> Result<TcpStream, Failure> {
         let (address, port) = self.route();
         let peer = self.instance;
@@ -175,7 +176,7 @@ impl Other {
         Ok(TcpStream::from_std(other)?)
     }
 
-    /// The body of a successful GET, which can have a large message.
+    /// The body of a successful GET. The body may contain a large message.
     pub(super) async fn get(&self, path: &str) -> Option<Bytes> {
         let address = &self.client;
         let request = (Method::GET, path, Bytes::new());
@@ -194,7 +195,7 @@ impl Other {
         parse(&self.client, self.transfer_bytes(method, path, body).await?)
     }
 
-    /// The same, without reading the answer.
+    /// Like [`Self::transfer`], but does not parse the answer.
     pub(super) async fn transfer_bytes(
         &self,
         method: Method,
@@ -319,7 +320,7 @@ pub(super) async fn pass_on(State(shared): Asked, request: Request, next: Next) 
     }
 }
 
-/// The name of the requested node, and the path without it.
+/// Splits a URI into its `node` parameter, and the path and query without that parameter.
 fn node_of(uri: &Uri) -> (Option<String>, String) {
     let mut name = None;
     let mut rest = Vec::new();

@@ -24,7 +24,7 @@ pub(super) struct TopicQuery {
     pub(super) topic: String,
 }
 
-/// What one node knows about a topic, with its part of the totals.
+/// What one node knows about a topic, including its contribution to the totals.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Here {
@@ -148,7 +148,7 @@ async fn here(shared: &Shared, topic: String) -> Option<Here> {
     })
 }
 
-/// A prefix as text, with its group if it belongs to one.
+/// A prefix as text, followed by its group, if any.
 fn describe_prefix(prefix: &[u8]) -> String {
     match groups::parts(prefix) {
         Some((group, prefix)) => format!("{} (group {})", text::of(prefix), text::of(group)),

@@ -17,11 +17,12 @@ use crate::control::Shared;
 use crate::driver::Driver;
 use crate::report::current as report;
 
-/// How long the nodes may take to find that the copies of a dead member are replaced.
+/// How long to wait for the nodes to confirm that a dead member's copies are replaced.
 const JUDGEMENT_TIMEOUT: Duration = Duration::from_secs(7);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a node waits for its gossip and its disk. It is shorter than the timeout between nodes.
+/// How long a node waits for its gossip and its disk. This must stay below the timeout between
+/// nodes.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -38,15 +39,15 @@ pub(super) struct NameQuery {
 struct Knowledge {
     is_known: bool,
     is_live: bool,
-    /// Data may be missing without that member, and no operator has accepted that.
+    /// Whether data may be missing without the member, and no operator has accepted the loss.
     is_needed: bool,
-    /// The same for the absent members together, until a node has judged them.
+    /// Like `is_needed`, but for all absent members together, until a node has judged them.
     is_doubted: bool,
-    /// The members that are dead, or that the disks await.
+    /// The members that are dead, or that the stored state on disk is still waiting for.
     gone: BTreeSet<String>,
 }
 
-/// Why a member stays.
+/// Why a member cannot be forgotten.
 type Refusal = (StatusCode, String);
 
 /// Makes all nodes forget a member that has gone.
@@ -121,7 +122,8 @@ async fn knowledge_at(shared: &Shared, name: &str) -> Result<Knowledge, Stopping
     shared.data.ask(ask).await.ok_or(Stopping)
 }
 
-/// Returns whether this node no longer lists the member, and its disk no longer has it.
+/// Forgets a member at this node. Returns whether it is gone from both the member list and the
+/// disk.
 async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
     let knowledge = knowledge_at(shared, name).await?;
     if knowledge.is_live || knowledge.is_needed {
@@ -144,7 +146,7 @@ async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
     confirm(shared, is_unlisted).await
 }
 
-/// Waits until the disk has an operator's decisions, and `is_done` holds. Returns `false` if that
+/// Waits until the operator's decisions are on disk, and `is_done` holds. Returns `false` if that
 /// takes too long.
 pub(super) async fn confirm(shared: &Shared, is_done: impl Fn() -> bool) -> Result<bool, Stopping> {
     let start = Instant::now();
@@ -167,7 +169,8 @@ impl Knowledge {
         self.gone.extend(other.gone);
     }
 
-    /// `silent` is a node that has not said what it knows.
+    /// Why the member cannot be forgotten, if there is a reason. `silent` names a node that has not
+    /// answered.
     fn refusal(&self, name: &str, silent: Option<String>) -> Option<Refusal> {
         let (status, text) = if self.is_live {
             let text = format!("{name} is not dead: to remove a running node, use `zmesh drain`");

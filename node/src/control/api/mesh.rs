@@ -29,7 +29,7 @@ use crate::findings::{self, Finding};
 use crate::report::current as report;
 use crate::{clock, metrics};
 
-/// How many streams there may be at the same time. Each gets an answer a second.
+/// The maximum number of concurrent streams. Each stream gets one answer a second.
 const STREAMS: usize = 64;
 
 /// The time between two answers of a stream.
@@ -39,7 +39,7 @@ const STREAM_EVERY: Duration = Duration::from_secs(1);
 /// streams there are.
 const FRESH: Duration = Duration::from_millis(500);
 
-/// How many events an answer about the mesh, and one about a node, lists at most.
+/// The most events listed in an answer about the mesh, and in an answer about a node.
 const MESH_EVENTS: usize = 200;
 const NODE_EVENTS: usize = 50;
 
@@ -52,7 +52,7 @@ const NODE_ENDPOINTS: usize = 100;
 /// For how long drops and new dead letters remain among the findings.
 const LOOK_BACK: Duration = Duration::from_secs(5);
 
-/// A link is slow from this round trip on, or if so many bytes wait for it.
+/// A link counts as slow if its round trip or its pending bytes reach these values.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(250);
 const SLOW_PENDING_BYTES: usize = 1 << 20;
 
@@ -61,7 +61,7 @@ pub(in crate::control) struct Gathered {
     at: Instant,
     json: Bytes,
     pub(in crate::control) mesh: report::Mesh,
-    /// Those of `mesh`, and the losses of the last seconds.
+    /// The findings of `mesh`, plus the losses of the last seconds.
     pub(in crate::control) findings: Vec<Finding>,
 }
 
@@ -131,9 +131,9 @@ impl Snapshot {
 
 fn slow_peers(driver: &Driver, peers: &[PeerStats]) -> Vec<Instance> {
     let rtts = driver.link_rtts();
-    let slow = peers.iter().filter(|it| {
-        let is_far = rtts.get(&it.instance) >= Some(&SLOW_ROUND_TRIP);
-        it.up && (is_far || it.pending_bytes >= SLOW_PENDING_BYTES)
+    let slow = peers.iter().filter(|peer| {
+        let is_far = rtts.get(&peer.instance) >= Some(&SLOW_ROUND_TRIP);
+        peer.up && (is_far || peer.pending_bytes >= SLOW_PENDING_BYTES)
     });
     slow.map(|it| it.instance).collect()
 }
@@ -348,7 +348,8 @@ pub(in crate::control) async fn stream(State(shared): Asked) -> Response {
 
 struct MeshStream {
     shared: Arc<Shared>,
-    /// The stream ends when they change, so that its reader must show one again.
+    /// The passwords when the stream began. The stream ends if they change, so that its reader must
+    /// authenticate again.
     passwords: Vec<String>,
     due: Instant,
     _permit: OwnedSemaphorePermit,

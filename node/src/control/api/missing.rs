@@ -31,7 +31,8 @@ const MERGE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Missing(Arc<OnceLock<BTreeSet<String>>>);
 
 impl Missing {
-    /// Adds the members to the field `silent`. Returns the field `missing`, if there are any.
+    /// Adds the missing members to `silent`. Returns the value for the field `missing`, if there
+    /// are any.
     pub(super) fn add_to(&self, silent: &mut Vec<String>) -> Option<Value> {
         let missing = self.0.get()?;
         silent.retain(|it| !missing.contains(it));
@@ -45,7 +46,7 @@ pub(super) fn awaited(core: &Core) -> Vec<String> {
     core.absences().awaited().iter().cloned().collect()
 }
 
-/// These, and the members whose copies have yet to arrive.
+/// The awaited members, plus those whose copies have yet to arrive.
 fn lacking(core: &Core) -> Vec<String> {
     let absences = core.absences();
     absences
@@ -55,8 +56,8 @@ fn lacking(core: &Core) -> Vec<String> {
         .collect()
 }
 
-/// Turns a success into status 503 with the same JSON and the field `missing`, if members were
-/// awaited or unmerged at its start or its end.
+/// Turns a success into status 503 if members were awaited or unmerged at the start or the end of
+/// the request. The JSON stays the same, plus the field `missing`.
 pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: Next) -> Answer {
     let start = Instant::now();
     let ask = |driver: &Driver| driver.read(|core| (core.mesh().coverage(), lacking(core)));

@@ -19,11 +19,11 @@ use crate::control::Shared;
 use crate::driver::Driver;
 use crate::report::current as report;
 
-/// How long an operation is repeated while its queue moves. It is shorter than the timeout of the
-/// commands.
+/// How long an operation is retried while its queue moves. This must stay below the timeout of the
+/// command-line tools.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How long one node works on it, before it answers the node that has asked.
+/// How long a node works on an operation before it answers the requesting node.
 const NODE_TIME: Duration = Duration::from_secs(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -33,7 +33,7 @@ pub(super) struct TaskQuery {
     queue: String,
     id: Option<String>,
     action: Option<String>,
-    /// Makes a node only wait for this change, which it has named as `unconfirmed`.
+    /// If set, the node only waits for this change, which it has reported as `unconfirmed` before.
     change: Option<u64>,
 }
 
@@ -48,12 +48,13 @@ struct NodeResult {
     exists: bool,
     /// The instance of the queue's owner in this node's view.
     owner: Option<u64>,
-    /// Nothing is left to do, but the replica or a witness still lacks this change.
+    /// Set if nothing is left to do, but the replica or a witness still lacks this change.
     #[serde(default)]
     unconfirmed: Option<u64>,
 }
 
-/// A group without messages is in no list, so only this shows that its name was right.
+/// The answer to deleting a group. A group without messages appears in no list, so only this answer
+/// shows that the name was right.
 #[derive(Serialize)]
 struct DeletedGroup {
     tasks: u64,
@@ -90,7 +91,7 @@ pub(super) async fn discard(State(shared): Asked, Query(query): Query<TaskQuery>
     operate(&shared, &query, "discard").await
 }
 
-/// Applies an operation at this node, for the node that an operator has asked.
+/// Applies an operation at this node, on behalf of the node that received the operator's request.
 pub(super) async fn operate_here(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
     match query.operation(query.action.as_deref().unwrap_or_default()) {
         Ok(operation) => {
@@ -101,17 +102,17 @@ pub(super) async fn operate_here(State(shared): Asked, Query(query): Query<TaskQ
     }
 }
 
-/// Applies an operation at all nodes, until each has completed it. Any of them may have tasks of a
-/// moving queue, or the replica of a dead owner. These can reach the owner just after its turn, so
-/// two rounds in a row must be complete, with the same owner.
+/// Applies an operation at all nodes, until each has completed it. Any node may hold tasks of a
+/// moving queue, or the replica of a dead owner. These tasks can reach the owner just after it has
+/// applied the operation, so two rounds in a row must be complete, with the same owner.
 async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     let operation = match query.operation(action) {
         Ok(operation) => operation,
         Err(text) => return Ok((StatusCode::BAD_REQUEST, text).into_response()),
     };
+
     let mut parts = vec![("queue", &query.queue[..]), ("action", action)];
     parts.extend(query.id.as_deref().map(|id| ("id", id)));
-
     let path = with_query("/api/v1/tasks-here", &parts);
     let start = Instant::now();
     let mut tasks = 0;
@@ -129,8 +130,9 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         let mut exists = false;
         for (name, result) in all {
             let mut result = result.unwrap_or_default();
-            // A new round would remove the tasks that were pushed meanwhile. On a slow link, each
-            // round would then wait for a change of its own, and none would be complete.
+            // Wait for this change instead of starting a new round, which would also remove the
+            // tasks pushed meanwhile. On a slow link, each round would then wait for a new change,
+            // and no round would complete.
             while let Some(change) = result.unconfirmed.filter(|_| start.elapsed() < TIMEOUT) {
                 let again = await_change(shared, &name, &path, query, operation, change).await;
                 result.is_complete = again.is_complete;
@@ -168,7 +170,7 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     }
 }
 
-/// Lets the member `name` wait once more for the confirmation of its `change`.
+/// Asks the member `name` to keep waiting for the confirmation of its `change`.
 async fn await_change(
     shared: &Shared,
     name: &str,
@@ -204,7 +206,8 @@ fn completed(queue: &str, operation: Operation, tasks: u64, exists: bool) -> Res
     Json(report::Paused { paused }).into_response()
 }
 
-/// Applies an operation, unless it has already made `change`, and waits for its confirmation.
+/// Applies an operation at this node, and waits for its confirmation. If `change` is set, the
+/// operation was already applied, so this only waits.
 async fn operate_at(
     shared: &Shared,
     queue: &str,
@@ -218,9 +221,9 @@ async fn operate_at(
         let name = name.clone();
         if let Some(change) = change {
             let ask = move |driver: &Driver| {
-                driver.read(|it| match operation {
-                    Operation::Retry(_) => it.queues().is_replicated(&name, change),
-                    _ => it.queues().is_confirmed(&name, change),
+                driver.read(|core| match operation {
+                    Operation::Retry(_) => core.queues().is_replicated(&name, change),
+                    _ => core.queues().is_confirmed(&name, change),
                 })
             };
             result.is_complete = shared.data.ask(ask).await?;
@@ -241,6 +244,7 @@ async fn operate_at(
     }
 
     result.unconfirmed = change.filter(|_| !result.is_complete);
+
     if result.tasks > 0 {
         tracing::info!(
             queue,

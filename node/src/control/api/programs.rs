@@ -1,5 +1,5 @@
-//! Names the programs that findings concern. The owner of a queue knows a worker only by its node
-//! and its id, so that node is asked.
+//! Adds program names to findings. The owner of a queue knows only a worker's node and id, so the
+//! name must be fetched from that node.
 
 use axum::http::Method;
 use tokio::task::JoinSet;
@@ -12,10 +12,10 @@ use crate::findings::Finding;
 use crate::findings::catalogue::REQUEST_STUCK;
 use crate::report::current::{Connection, Connections};
 
-/// Each costs a request, so only the worst findings get a name.
+/// Each lookup costs a request, so only the worst findings get a name.
 const MOST_NAMED: usize = 10;
 
-/// Adds the program, or else the address, of the client that a finding concerns to its text.
+/// Appends the program name of the client concerned, or else its address, to each finding's text.
 pub(super) async fn name_programs(shared: &Shared, findings: &mut [Finding]) {
     let mut asked = JoinSet::new();
     let all = findings.iter().enumerate();
@@ -46,7 +46,7 @@ pub(super) async fn name_programs(shared: &Shared, findings: &mut [Finding]) {
     }
 }
 
-/// An older node lists all its clients.
+/// Finds the client in an answer. An older node ignores the id, and lists all its clients.
 fn among(mut answers: Vec<(String, Result<Connections, String>)>, id: u64) -> Option<Connection> {
     let all = answers.pop()?.1.ok()?.connections;
     all.into_iter().find(|it| it.id == id)

@@ -38,7 +38,7 @@ pub(in crate::control) async fn queues(State(shared): Asked) -> Answer {
     Ok(Json(gather(&shared, &Filter::default()).await?).into_response())
 }
 
-/// Older nodes ignore the filter.
+/// Collects the queues of all nodes. Older nodes ignore the filter.
 pub(in crate::control) async fn gather(
     shared: &Shared,
     filter: &Filter,
@@ -54,18 +54,19 @@ pub(in crate::control) async fn gather(
         }
     }
 
-    // Both nodes of a hand-off list the queue. The fuller copy counts, or else the one in use.
-    all.queues.sort_by_cached_key(|it| {
-        let tasks = it.ready + it.delayed + it.given + it.dead;
+    // During a hand-off, both nodes list the queue. Prefer the copy with more tasks, then the copy
+    // with more workers.
+    all.queues.sort_by_cached_key(|queue| {
+        let tasks = queue.ready + queue.delayed + queue.given + queue.dead;
         (
-            it.name.clone(),
-            Reverse((tasks, it.workers.len())),
-            it.owner.clone(),
+            queue.name.clone(),
+            Reverse((tasks, queue.workers.len())),
+            queue.owner.clone(),
         )
     });
     all.queues.dedup_by(|other, kept| {
         let is_same = other.name == kept.name;
-        // The workers go to the next owner long before the end of a backlog.
+        // Workers move to the new owner long before the backlog has, so combine the two copies.
         if is_same && kept.workers.is_empty() && !other.workers.is_empty() {
             std::mem::swap(other, kept);
             kept.ready = other.ready;
@@ -107,7 +108,7 @@ async fn here(shared: &Shared, filter: &Filter) -> Option<report::Queues> {
     })
 }
 
-/// Describes a queue. `names` are those of all nodes.
+/// Describes a queue. `names` has the names of all nodes.
 pub(in crate::control) fn describe(
     queue: QueueStats,
     owner: &str,
@@ -167,7 +168,7 @@ pub(in crate::control) fn describe(
     }
 }
 
-/// `workers` describes those of `queue`. A worker that is stopping is not among them.
+/// `workers` has the descriptions of the queue's workers. It lacks any worker that is stopping.
 fn describe_job(
     job: LongestJob,
     queue: &QueueStats,

@@ -69,7 +69,8 @@ async fn attempt(
     let error = match tried.await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(error),
-        // The text has no figure, so that `zmesh doctor` can merge the errors of all members.
+        // The text contains no duration, so that `zmesh doctor` can merge the errors of all
+        // members.
         Err(_) if has_permit => Some("no answer in time".into()),
         Err(_) => Some(format!(
             "not tried: {AT_A_TIME} other addresses were silent"

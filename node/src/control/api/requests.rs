@@ -1,4 +1,5 @@
-//! `/api/v1/request`: the steps of a request, by the id that its worker or its error contains.
+//! `/api/v1/request`: the steps of a request. Its id is in its error, and in the message to its
+//! worker.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};

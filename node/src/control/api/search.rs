@@ -21,15 +21,16 @@ use crate::report::current::{self as report, Finding};
 const PAGE_ITEMS: usize = 50;
 const MAX_PAGE_ITEMS: usize = 1000;
 
-/// Which items are wanted. Owners of queues apply it, too, so that they send only those.
+/// Selects the items to list. Queue owners also apply the filter, so that they send only matching
+/// items.
 #[derive(Default, Deserialize)]
 pub(in crate::control) struct Filter {
-    /// A part of any text of the item, in any case.
+    /// A substring of any text of the item, ignoring case.
     text: Option<String>,
     pub(super) name: Option<String>,
-    /// Its owner, or the node of a client.
+    /// The item's owner, or the node of a client.
     node: Option<String>,
-    /// One of its workers, as `ID@NODE`.
+    /// A worker of the item, as `ID@NODE`.
     worker: Option<String>,
 }
 
@@ -55,7 +56,7 @@ enum Kind {
 #[derive(Serialize)]
 struct Page<'a, T> {
     items: Vec<&'a T>,
-    /// Those about the items. The summary has only a few of each name.
+    /// The findings about these items. The summary has only a few findings of each name.
     findings: Vec<&'a Finding>,
     /// The number of items on all pages, and the sums of their columns.
     total: usize,
@@ -71,20 +72,21 @@ struct Client {
     connection: report::Connection,
 }
 
-/// The name and the value of a number by which items can be sorted.
+/// A sortable numeric column: its name, and a function that reads its value.
 type Column<T> = (&'static str, fn(&T) -> f64);
 
 /// A queue, a service or a client.
 pub(super) trait Listed: Serialize + Sized + 'static {
-    /// What findings call it, in their field `about`.
+    /// The value of the field `about` in findings about this kind of item.
     const ABOUT: &'static str;
     const COLUMNS: &'static [Column<Self>];
 
     fn name(&self) -> &str;
     fn node(&self) -> &str;
     fn workers(&self) -> &[report::Worker];
-    /// Whether it may need attention urgently, and whether at all. This only sorts: a node reports
-    /// findings for some of its queues and services, not for all.
+    /// Whether the item may have an urgent problem, and whether it may have a lesser one. This is
+    /// only used for sorting, because a node reports findings for only some of its queues and
+    /// services.
     fn problems(&self) -> (bool, bool);
     fn backlog(&self) -> u64;
 
@@ -152,7 +154,8 @@ impl Filter {
         self.pairs().is_empty()
     }
 
-    /// A path with this filter, for another node. That would forward a request with `node`.
+    /// A path with this filter, for another node. `node` is left out, because it would make that
+    /// node forward the request.
     pub(super) fn at(&self, path: &str) -> String {
         with_query(path, &self.pairs())
     }
@@ -200,13 +203,14 @@ impl PageQuery {
         for finding in findings.iter().filter(|it| it.about == T::ABOUT) {
             by_name.entry(&finding.subject).or_default().push(finding);
         }
-
         let findings_of = |item: &T| by_name.get(item.name()).map_or(&[][..], Vec::as_slice);
-        // Nodes report only some cases of a finding, so findings must not order equal problems.
+        // Nodes report only some cases of a finding, so findings must not break ties between items
+        // with equal problems.
         let urgency = |item: &T| match item.problems() {
             (false, false) => (false, by_name.contains_key(item.name())),
             problems => problems,
         };
+
         all.retain(|it| filter.matches(it));
         all.sort_by(|a, b| a.name().cmp(b.name()));
 
@@ -227,6 +231,7 @@ impl PageQuery {
         if self.reverse {
             all.reverse();
         }
+
         let sum = |it: &Column<T>| (it.0, all.iter().map(it.1).fold(0.0, |a, b| a + b));
         let limit = self.limit.unwrap_or(PAGE_ITEMS).min(MAX_PAGE_ITEMS);
         let items = Vec::from_iter(all.iter().skip(self.offset).take(limit));

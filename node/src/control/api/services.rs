@@ -77,7 +77,7 @@ async fn here(shared: &Shared) -> Option<report::Services> {
     })
 }
 
-/// Describes a service. `names` are those of all nodes.
+/// Describes a service. `names` has the names of all nodes.
 pub(super) fn describe(
     service: ServiceStats,
     owner: &str,
@@ -150,8 +150,8 @@ pub(super) fn staff(workers: &[report::Worker]) -> report::WorkerTotals {
     }
 }
 
-/// Combines the owners' data with the outcomes of requests at all nodes, sorted by name. Only the
-/// requesters' nodes know services without workers.
+/// Combines the owners' data with the outcomes of requests at all nodes, sorted by name. A service
+/// without workers is known only to the nodes of its requesters.
 pub(super) fn join(
     services: Vec<report::Service>,
     asked: Vec<report::Asked>,

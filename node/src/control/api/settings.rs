@@ -19,7 +19,7 @@ use crate::control::Shared;
 use crate::report::current::{EffectiveSetting, EffectiveSettings};
 use crate::settings::{KeyOrigins, NodeConfig, RuleSubject, ServiceRule, WorkQueueRule, units};
 
-/// Not a key of the file: `absence`, as it applies to consumers that do not ack.
+/// A label for the `absence` of consumers that do not ack. It is not a key of the settings file.
 const ABSENCE_WITHOUT_ACKS: &str = "absence without acks";
 
 type Values = Vec<(&'static str, String)>;
@@ -27,10 +27,10 @@ type Values = Vec<(&'static str, String)>;
 #[derive(Deserialize)]
 pub(super) struct SettingsQuery {
     name: String,
-    /// The name is that of a service, and not of a queue or group.
+    /// Whether `name` is a service, rather than a queue or group.
     #[serde(default)]
     service: bool,
-    /// Leave the other nodes out. Only nodes send it.
+    /// Whether to leave the other nodes out. Only nodes send this field.
     #[serde(default)]
     here: bool,
 }
@@ -46,7 +46,7 @@ pub(crate) struct AppliedRules {
 #[derive(Debug)]
 struct Applied<R> {
     rule: R,
-    /// `None` if the program that embeds this node has made the rule.
+    /// `None` if the rule comes from a program that embeds this node.
     origins: Option<KeyOrigins>,
 }
 
@@ -75,8 +75,8 @@ pub(super) async fn effective(
     })
 }
 
-/// The absences that differ from this node's `own`. A group collects for as long as the node of its
-/// last consumer says, and that can be any node.
+/// The other nodes' absence settings that differ from this node's `own`. The node of a group's last
+/// consumer decides how long the group collects messages, and that can be any node.
 async fn other_absences(
     shared: &Shared,
     group: &str,
@@ -84,9 +84,9 @@ async fn other_absences(
 ) -> Vec<EffectiveSetting> {
     let path = with_query("/api/v1/settings", &[("name", group), ("here", "true")]);
     let answers = ask_all::<EffectiveSettings>(shared.others(), Method::GET, path).await;
-    let differs = |it: &EffectiveSetting| {
-        let is_same = |own: &EffectiveSetting| own.key == it.key && own.value == it.value;
-        it.key.starts_with("absence") && !own.iter().any(is_same)
+    let differs = |other: &EffectiveSetting| {
+        let is_same = |own: &EffectiveSetting| own.key == other.key && own.value == other.value;
+        other.key.starts_with("absence") && !own.iter().any(is_same)
     };
     let mut all = Vec::new();
     // A node of 0.2.2 does not show its settings.
@@ -119,7 +119,7 @@ impl AppliedRules {
 
     fn of_queue(&self, mut name: Vec<u8>) -> Vec<EffectiveSetting> {
         let is_group = name.starts_with(GROUP);
-        // All queues of a group have the same rule, so its name is enough.
+        // All queues of a group share one rule, so the group's name without a prefix is enough.
         name.extend(is_group.then_some(b' '));
 
         let applied = self.work_queues.get(&name);
@@ -141,8 +141,8 @@ impl<R> Applied<R> {
                 }
                 (Some(origins), _) => origins.get(key).map(String::as_str),
             };
-            let rule = origin.map(|it| {
-                let (key, text) = RuleSubject::of(it).setting();
+            let rule = origin.map(|rule_name| {
+                let (key, text) = RuleSubject::of(rule_name).setting();
                 format!("{key} = {text:?}")
             });
             let key = key.into();

@@ -15,15 +15,16 @@ use crate::control::server::token::ReadOnly;
 use crate::findings::{Finding, Level};
 use crate::report::current as report;
 
-/// How many queues, and how many services, it lists.
+/// How many queues, and how many services, the summary lists.
 const LISTED: usize = 12;
 
-/// How many findings of one name it lists. More would push the others out of sight.
+/// How many findings of one name the summary lists. More would push the other findings out of
+/// sight.
 const FINDINGS_LISTED: usize = 4;
 
 #[derive(Deserialize)]
 pub(super) struct SummaryQuery {
-    /// That of the last answer. The events are left out if it is still the same.
+    /// The `events_hash` of the previous answer. If the hash is unchanged, the events are left out.
     events_hash: Option<String>,
 }
 
@@ -31,7 +32,7 @@ pub(super) struct SummaryQuery {
 struct Summary<'a> {
     mesh: report::Mesh,
     findings: Vec<Finding>,
-    /// The checks with further findings.
+    /// The checks that have more findings than are listed.
     truncated: Vec<&'a str>,
     events_hash: String,
     read_only: bool,
@@ -61,7 +62,8 @@ pub(super) async fn summary(
         truncated.extend(cases.get(FINDINGS_LISTED).map(|it| &*it.check));
     }
 
-    // Here, the status has no exit code to keep, and tells whether the console is green.
+    // Show minor findings as warnings. Here, the status only sets the console's colour, and no exit
+    // code depends on it.
     for minor in findings
         .iter_mut()
         .filter(|it| it.level == Level::Minor && !it.muted)

@@ -23,13 +23,13 @@ use crate::control::Shared;
 use crate::gossip::view::View;
 use crate::report::current as report;
 
-/// How long the message may take.
+/// How long to wait until the trace message is done.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The maximum length of a topic, because answers repeat it.
+/// The maximum length of a topic. It is limited because answers repeat the topic.
 const TOPIC_BYTES: usize = 4096;
 
-/// How often to check whether it is done.
+/// How often to check whether the trace message is done.
 const POLL_EVERY: Duration = Duration::from_millis(2);
 
 #[derive(Deserialize)]
@@ -95,7 +95,8 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
     .into_response())
 }
 
-/// Sends it, and returns its stages at this node when it is done or the time has run out.
+/// Sends the trace message. Returns its stages at this node when it is done or the time has run
+/// out.
 async fn send(shared: &Shared, id: u64, topic: Vec<u8>) -> Option<Vec<report::Hop>> {
     let give = move |driver: &crate::driver::Driver| {
         driver.handle(Input::Trace { id, topic: &topic });

@@ -45,12 +45,12 @@ pub(super) struct ValueQuery {
     prefix: Option<String>,
     after: Option<String>,
     limit: Option<usize>,
-    /// Another node asks for about so many bytes, in the form of ZMTP.
+    /// Set by another node, which asks for about this many bytes in ZMTP encoding.
     bytes: Option<usize>,
     /// The list is for a deletion: see [`Core::read_undeleted`].
     #[serde(default)]
     deleting: bool,
-    /// Also states the age of each topic.
+    /// Whether to include the age of each topic.
     #[serde(default)]
     ages: bool,
 }
@@ -97,7 +97,7 @@ pub(super) async fn values(
         return Ok((StatusCode::FORBIDDEN, text).into_response());
     }
 
-    // Applications read values, so they must not take the slots of the API.
+    // Applications read values too, so such a connection must not use up the API's slots.
     client.become_client();
     let answer = read(&shared, &client, &query).await?.map(|(page, silent)| {
         let missing = Missing::default();
@@ -164,7 +164,7 @@ pub(super) async fn delete_values(
     Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response())
 }
 
-/// The values of all nodes and the names of the silent ones, or why they cannot be read.
+/// The values of all nodes and the names of the silent nodes, or why the values cannot be read.
 async fn read(
     shared: &Shared,
     client: &Connection,

@@ -46,7 +46,7 @@ impl WorkSnapshot {
         })
     }
 
-    /// Adds it to the overview of the node of this name.
+    /// Adds the snapshot to the overview of the node with this name.
     pub(super) fn put_into(self, overview: &mut report::Overview, node: &str, view: &View) {
         let names = view.names();
         let services = self.services.into_iter();
@@ -57,9 +57,9 @@ impl WorkSnapshot {
         overview.tasks_limit_bytes = Some(self.tasks.limit_bytes as u64);
         overview.services = services
             .map(|it| describe_service(it, node, &names))
-            .map(|it| report::Service {
+            .map(|service| report::Service {
                 workers: Vec::new(),
-                ..it
+                ..service
             })
             .collect();
 
@@ -67,15 +67,15 @@ impl WorkSnapshot {
         overview.asked = asked.map(|it| describe_asked(it, view)).collect();
         overview.queues = queues
             .map(|it| describe_queue(it, node, &names, self.now))
-            .map(|it| report::Queue {
+            .map(|queue| report::Queue {
                 workers: Vec::new(),
-                ..it
+                ..queue
             })
             .collect();
     }
 }
 
-/// A histogram of the core.
+/// Converts a histogram of the core for the report.
 pub(super) fn latency(times: &Times) -> report::Latency {
     let bounds = Times::BOUNDS.iter().map(|bound| bound.as_micros() as u64);
     report::Latency {
@@ -126,27 +126,31 @@ impl MeshWork {
         self.queues.append(&mut overview.queues);
     }
 
-    /// The busiest ones, sorted by name.
+    /// The busiest services and queues, sorted by name.
     pub(super) fn into_lists(self) -> (Vec<report::Service>, Vec<report::Queue>) {
         let mut services = join(self.services, self.asked);
-        services.sort_by_key(|it| {
-            let failed = it.failed_total.values().sum::<u64>();
-            let in_flight = it.waiting + it.staff.outstanding;
-            Reverse((in_flight, it.answered_total + failed))
+        services.sort_by_key(|service| {
+            let failed = service.failed_total.values().sum::<u64>();
+            let in_flight = service.waiting + service.staff.outstanding;
+            Reverse((in_flight, service.answered_total + failed))
         });
         services.truncate(OF_THE_MESH);
         services.sort_by(|a, b| (&a.name, &a.owner).cmp(&(&b.name, &b.owner)));
 
         let mut queues = self.queues;
-        queues.sort_by_key(|it| {
-            let unattended = if it.staff.workers == 0 { it.ready } else { 0 };
-            let uncopied = it.uncopied_for_seconds.is_some();
-            let is_stopped = it.paused || it.outage_for_seconds.is_some();
+        queues.sort_by_key(|queue| {
+            let unattended = if queue.staff.workers == 0 {
+                queue.ready
+            } else {
+                0
+            };
+            let uncopied = queue.uncopied_for_seconds.is_some();
+            let is_stopped = queue.paused || queue.outage_for_seconds.is_some();
             Reverse((
                 is_stopped,
                 unattended,
                 uncopied,
-                it.ready + it.given + it.dead,
+                queue.ready + queue.given + queue.dead,
             ))
         });
         queues.truncate(OF_THE_MESH);

@@ -11,15 +11,16 @@ use crate::control::Shared;
 use crate::gossip::view::View;
 use crate::metrics as catalogue;
 
-/// Up to this number of members, each link has its series. With 250 members, Prometheus would get
-/// over 400,000 of them.
+/// Up to this many members, each link has its own series. With 250 members, that would be over
+/// 400,000 series in Prometheus.
 const ALL_SHOWN_UP_TO: usize = 50;
 
-/// How many links have their series in a larger mesh.
+/// How many links have their own series in a larger mesh.
 const WORST_SHOWN: usize = 10;
 
-/// A backlog, a round trip and the new connections count in steps of this size. Smaller changes
-/// would keep replacing the chosen links, and each new series costs Prometheus memory.
+/// Links are ranked by backlog, round trip and new connections in steps of these sizes. Otherwise
+/// small changes would keep replacing the chosen links, and each new series costs Prometheus
+/// memory.
 const BACKLOG_STEP: usize = 1 << 20;
 const ROUND_TRIP_STEP: Duration = Duration::from_millis(50);
 const CONNECTIONS_STEP: u64 = 4;
@@ -41,6 +42,7 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
     metrics.set(&catalogue::LINKS, &["up"], up as f64);
     let down = snapshot.peers.len() - up;
     metrics.set(&catalogue::LINKS, &["down"], down as f64);
+
     for gauge in [
         &catalogue::LINK_UP,
         &catalogue::LINK_RELAYED,
@@ -54,6 +56,7 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
     }
     metrics.set(&catalogue::RELAY_CONNECTIONS, &[], snapshot.relaying as f64);
     metrics.raise(&catalogue::RELAY_BYTES, &[], snapshot.relayed_bytes as f64);
+
     let names = view.names();
     let totals = shared.link_totals.lock();
     let mut totals = totals.unwrap_or_else(PoisonError::into_inner);
@@ -79,6 +82,7 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
         metrics.add(&catalogue::LINK_BYTES, &[name], total.bytes);
         metrics.add(&catalogue::LINK_SESSIONS, &[name], total.sessions);
     }
+
     for link in links.iter().filter(|it| is_shown(it.name)) {
         // Two processes with the same name share one series while one replaces the other.
         let labels = [link.name];
@@ -91,7 +95,8 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
     }
 }
 
-/// The peers with the worst links, and then with the busiest ones. `None` stands for all peers.
+/// The peers with the worst links, followed by those with the busiest links. `None` stands for all
+/// peers.
 fn choose<'a>(links: &[Link<'a>]) -> Option<BTreeSet<&'a str>> {
     let peers = BTreeSet::from_iter(links.iter().map(|it| it.name));
     if peers.len() < ALL_SHOWN_UP_TO {
@@ -99,18 +104,18 @@ fn choose<'a>(links: &[Link<'a>]) -> Option<BTreeSet<&'a str>> {
     }
 
     let mut ranked = Vec::from_iter(links);
-    ranked.sort_by_key(|it| {
-        let round_trip = it.round_trip.unwrap_or_default();
+    ranked.sort_by_key(|link| {
+        let round_trip = link.round_trip.unwrap_or_default();
         let badness = (
-            it.is_down,
-            it.is_relayed,
-            it.pending_bytes / BACKLOG_STEP,
-            (it.connections / CONNECTIONS_STEP).checked_ilog2(),
+            link.is_down,
+            link.is_relayed,
+            link.pending_bytes / BACKLOG_STEP,
+            (link.connections / CONNECTIONS_STEP).checked_ilog2(),
             (round_trip.as_millis() / ROUND_TRIP_STEP.as_millis()).checked_ilog2(),
             // The order of magnitude, without the small traffic of an idle link.
-            (it.sent_bytes >> 20).checked_ilog2(),
+            (link.sent_bytes >> 20).checked_ilog2(),
         );
-        (Reverse(badness), it.name)
+        (Reverse(badness), link.name)
     });
     Some(ranked.iter().take(WORST_SHOWN).map(|it| it.name).collect())
 }

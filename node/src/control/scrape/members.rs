@@ -15,14 +15,14 @@ pub(super) fn copy_view(metrics: &Metrics, view: &View, shared: &Shared) {
         &[],
         upper_bits(view.membership.view_hash),
     );
-
     let members = view.membership.view.len() as f64;
     metrics.set(&catalogue::VIEW_MEMBERS, &[], members);
+
     let owned = f64::from(view.ring.table().partitions_of(shared.id.0));
     metrics.set(&catalogue::PARTITIONS_OWNED, &[], owned);
-
     let share = owned / f64::from(PARTITIONS);
     metrics.set(&catalogue::RING_SHARE, &[], share);
+
     let reason = view.member(shared.id.0).and_then(|it| it.role().reason);
     for it in Standby::ALL {
         metrics.set(&catalogue::STANDBY, &[it.name()], flag(reason == Some(*it)));

@@ -11,7 +11,7 @@ use crate::control::api::connections::longest_lag;
 use crate::driver::Driver;
 use crate::report::current::{Disk, Endpoint};
 
-/// How many services and queues have their own series: as many as topics.
+/// How many services and queues have their own series. Topics have the same limit.
 const NAMED: usize = 20;
 
 /// The state of the data thread at one moment.

@@ -89,9 +89,9 @@ pub(super) fn copy_named_queues(metrics: &Metrics, snapshot: &Snapshot) {
     for (name, usage) in &snapshot.usage {
         metrics.set(&catalogue::QUEUE_USAGE, &[&text::of(name)], *usage);
     }
-
     let usage = snapshot.usage.first().map_or(0.0, |it| it.1);
     metrics.set(&catalogue::QUEUES_USAGE, &[], usage);
+
     metrics.clear(&catalogue::QUEUE_OLDEST);
     for (name, age) in &snapshot.ages {
         metrics.set(
@@ -100,12 +100,11 @@ pub(super) fn copy_named_queues(metrics: &Metrics, snapshot: &Snapshot) {
             age.as_secs_f64(),
         );
     }
-
     let age = snapshot.ages.first().map_or(0.0, |it| it.1.as_secs_f64());
     metrics.set(&catalogue::TASKS_OLDEST, &[], age);
+
     metrics.clear(&catalogue::QUEUE_TASKS);
     metrics.clear(&catalogue::WORKERS_BY_QUEUE);
-
     for queue in &snapshot.tasks {
         let name = text::of(&queue.name);
         let workers = queue.workers.len() as f64;

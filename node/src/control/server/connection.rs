@@ -21,14 +21,14 @@ pub(in crate::control) struct Connection {
     held: Mutex<Held>,
 }
 
-/// A response with an end. Its connection is idle when this is dropped.
+/// Lives as long as a finite response. Dropping it marks the connection as idle.
 pub(in crate::control) struct Responding(pub(in crate::control) Arc<Connection>);
 
 #[derive(Default)]
 struct Held {
-    /// Its slot among the connections of the API.
+    /// The connection's slot among the connections of the API.
     slot: Option<OwnedSemaphorePermit>,
-    /// When it got its slot, or its last request.
+    /// When the connection got its slot, or its last request.
     used_at: Option<Instant>,
     session: Option<Writer>,
 }
@@ -51,7 +51,7 @@ impl Connection {
         }
     }
 
-    /// Stands for the same client, in a session that outlasts this connection.
+    /// A stand-in for the same client, for a session that outlasts this connection.
     pub(in crate::control) fn detached(&self, account: Arc<Account>) -> Self {
         Self {
             peer: self.peer,
@@ -77,14 +77,14 @@ impl Connection {
         self.held().used_at = Some(Instant::now());
     }
 
-    /// When it was last used, if it has a slot.
+    /// When the connection was last used, or `None` if it has no slot.
     pub(in crate::control) fn slot_used_at(&self) -> Option<Instant> {
         let held = self.held();
         held.used_at.filter(|_| held.slot.is_some())
     }
 
-    /// From now on it counts only against `max-connections`, and may stay for ever. Returns
-    /// whether that has room for it.
+    /// Frees the API slot, so that the connection counts only against `max-connections`, and may
+    /// stay open forever. Returns false if `max-connections` has no room for it.
     pub(in crate::control) fn become_client(&self) -> bool {
         if !self.permit.is_reserved {
             self.held().slot = None;
@@ -92,7 +92,8 @@ impl Connection {
         !self.permit.is_reserved
     }
 
-    /// Keeps a session until the whole response is written, so that a drain waits for that.
+    /// Keeps a session open until the whole response is written, so that a drain waits for the
+    /// response.
     pub(in crate::control) fn keep(&self, session: Writer) {
         self.held().session = Some(session);
     }

@@ -15,7 +15,7 @@ const ALLOWED: [(&str, &str); 3] = [
     ("access-control-max-age", "600"),
 ];
 
-/// The origin of a request that is allowed because that is listed.
+/// The origin of a request that is allowed because `http-origin` lists it.
 #[derive(Clone, Debug)]
 pub(in crate::control) struct Listed(pub(in crate::control) String);
 
@@ -25,7 +25,8 @@ pub(in crate::control) async fn allow(
     mut request: Request,
     next: Next,
 ) -> Response {
-    // A browser adds the operator's password by itself, once the console has asked for it.
+    // Drop everything but a bearer token: once the console has asked for the operator's password, a
+    // browser adds it automatically.
     let given = request.headers().get(header::AUTHORIZATION);
     let scheme = given.and_then(|it| it.as_bytes().get(..7));
     if !scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"bearer ")) {
@@ -39,7 +40,7 @@ pub(in crate::control) async fn allow(
         false => next.run(request).await,
     };
     let headers = response.headers_mut();
-    // Nor may the page make the browser ask for it.
+    // The page must not make the browser prompt for that password either.
     if let header::Entry::Occupied(mut entry) = headers.entry(header::WWW_AUTHENTICATE) {
         entry.insert(HeaderValue::from_static("Bearer realm=\"zmesh\""));
     }
@@ -48,7 +49,8 @@ pub(in crate::control) async fn allow(
     response
 }
 
-/// Libraries add headers of their own. Only one is refused: it would pass the page off as ours.
+/// Answers a preflight request. Libraries add their own headers, so all are allowed except
+/// `X-Forwarded-Host`, with which a page could pose as this node's own page.
 fn preflight(request: &Request) -> Response {
     let asked = request
         .headers()

@@ -32,20 +32,21 @@ enum Foreign {
     Host(String),
 }
 
-/// Refuses requests of foreign pages. This is the first check, because the target of a forwarded
-/// request only sees this node as its sender.
+/// Refuses requests from foreign pages. This check comes first, because the target of a forwarded
+/// request sees only this node as the sender.
 pub(in crate::control) async fn refuse_foreign(
     State(shared): Asked,
     request: Request,
     next: Next,
 ) -> Response {
     let other = other_origin(request.headers()).cloned();
-    let is_listed = |it: &HeaderValue| {
-        it.to_str()
+    let is_listed = |origin: &HeaderValue| {
+        origin
+            .to_str()
             .is_ok_and(|it| shared.guard.borrow().lists_origin(it))
     };
     let is_for_clients = is_for_messages(&request);
-    // Only the node's own pages may operate it.
+    // Listed origins may read and use messages. Only the node's own pages may operate the node.
     if let Some(origin) = other.filter(is_listed)
         && (is_for_clients || request.method().is_safe())
         && !request.uri().path().starts_with("/console/")
@@ -58,7 +59,7 @@ pub(in crate::control) async fn refuse_foreign(
     let is_safe = request.method().is_safe()
         && !is_upgrade(&request)
         && !(is_api && is_of_other_script(request.headers()));
-    // A browser has no password for a foreign name.
+    // A password stops DNS rebinding, because a browser has none stored for a foreign name.
     let has_password = || !shared.guard.borrow().takes_plain_nodes();
     let is_probe = matches!(request.uri().path(), "/livez" | "/readyz");
     if is_safe && (is_probe || has_password() || !is_browser(request.headers())) {
@@ -103,8 +104,8 @@ fn verdict(shared: &Shared, headers: &HeaderMap, is_safe: bool) -> Result<(), Fo
     }
 }
 
-/// Checks that the request comes from no browser, or from a page of this node, which has these
-/// names.
+/// Checks that the request comes from a program other than a browser, or from a page of this node.
+/// `names` are the node's host names.
 fn check<'a>(headers: &HeaderMap, names: impl Iterator<Item = &'a str>) -> Result<(), Foreign> {
     if !headers.contains_key(header::ORIGIN) && !headers.contains_key(SEC_FETCH_SITE) {
         return Ok(());
@@ -126,8 +127,9 @@ fn page_address(headers: &HeaderMap) -> Option<&str> {
     Some(origin.split_once("://")?.1)
 }
 
-/// A proxy may change `Host`. Then it or the browser must say that the page has asked its own
-/// address. A page of another origin can set neither header.
+/// Whether the request comes from this node's own page through a proxy that has changed `Host`. The
+/// proxy or the browser must confirm that the page has requested its own address. A page of another
+/// origin can set neither header.
 fn is_own_behind_proxy(headers: &HeaderMap) -> bool {
     let forwarded = headers.get(FORWARDED_HOST).and_then(|it| it.to_str().ok());
     let first = forwarded.and_then(|it| it.split(',').next());
@@ -162,14 +164,15 @@ fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers
         .get(header::USER_AGENT)
         .and_then(|it| it.to_str().ok());
-    // Node.js sends a language, too, but with a header that browsers only send with their site.
+    // Node.js also sends a language, but with `Sec-Fetch-Mode`, which browsers send only together
+    // with `Sec-Fetch-Site`.
     let has_language =
         headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode");
     let has_site = headers.contains_key(header::ORIGIN) || headers.contains_key(SEC_FETCH_SITE);
     has_site || has_language || agent.is_some_and(|it| it.contains("Gecko"))
 }
 
-/// Checks that the request uses an address, or one of these names.
+/// Checks that the request uses an IP address, `localhost`, or one of these names.
 fn check_host<'a>(address: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(), Foreign> {
     let host = host_of(address);
     let is_address = host.parse::<IpAddr>().is_ok();
@@ -241,7 +244,7 @@ mod tests {
             let expected = Err(Foreign::Host(host));
             assert_eq!(checked(other, Some(&origin), None), expected);
             assert_eq!(checked(other, None, Some("same-origin")), expected);
-            // No browser asks.
+            // Without browser headers, any name is accepted.
             assert_eq!(checked(other, None, None), Ok(()));
         }
     }

@@ -1,5 +1,5 @@
-//! Lets a client close its sending side after a request, and still get the response. The server
-//! would take that for the end of the connection.
+//! Lets a client close its sending side after a request, and still get the response. The HTTP
+//! server would otherwise treat that as the end of the connection.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,7 +10,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Mutex;
 
-/// A client that has gone looks the same, so its request is given up after this time.
+/// A half-close looks the same as a client that has gone, so the request is abandoned after this
+/// time.
 const GRACE: Duration = Duration::from_secs(6);
 
 /// A connection whose end is reported only after the current response.

@@ -1,5 +1,5 @@
-//! The socket of an HTTP connection. It is shared, so that the session of a web client can check
-//! its host, and can close it while a write waits.
+//! The socket of an HTTP connection. The socket is shared, so that a web client's session can check
+//! the client's host, and can close the socket while a write is blocked.
 
 use std::io::{self, IoSlice};
 use std::net::Shutdown;

@@ -20,8 +20,8 @@ use crate::driver::Driver;
 use crate::findings::Refusal;
 use crate::zmtp::CloseReason;
 
-/// Paths for load balancers and Prometheus, which need no password. Without it, their answers
-/// contain no names that clients have chosen.
+/// Paths for load balancers and Prometheus, which need no password. Without the password, their
+/// answers omit all names that clients have chosen.
 const OPEN: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 
 /// Marks requests without the password, on paths that need none.
@@ -32,8 +32,8 @@ pub(in crate::control) struct Unauthenticated;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::control) struct ReadOnly;
 
-/// Refuses requests without the password. It can be a bearer token, or that of a browser's login
-/// dialog, with any user name. For messages and values, the token of a client will do.
+/// Refuses requests without the password. The password can come as a bearer token, or from a
+/// browser's login dialog with any user name. For messages and values, a client's token is enough.
 pub(in crate::control) async fn require_password(
     State(shared): Asked,
     mut request: Request,
@@ -57,6 +57,7 @@ pub(in crate::control) async fn require_password(
         request.extensions_mut().insert(credential);
         return next.run(request).await;
     }
+
     let knows = matches!(&credential, Credential::Password(it) if guard.is_password(it));
     if knows || guard.takes_plain_nodes() {
         return next.run(request).await;
@@ -77,7 +78,8 @@ pub(in crate::control) async fn require_password(
     unauthorized(&shared, peer, &credential, why).await
 }
 
-/// A subscriber can block publishers, so this password opens no route for messages.
+/// Serves a request with the read-only password. That password opens no route for messages, because
+/// even a subscriber can block publishers.
 async fn read_only(mut request: Request, next: Next) -> Response {
     let path = request.uri().path();
     let is_stream = matches!(path, "/api/v1/subscribe" | "/api/v1/follow");
@@ -96,7 +98,7 @@ async fn unauthorized(
     credential: &Credential,
     why: &str,
 ) -> Response {
-    // Every browser first asks without a password.
+    // Do not count a missing password, because every browser first asks without one.
     if *credential != Credential::None {
         let reason = CloseReason::Denied;
         shared.metrics.connection_closed(reason);
@@ -118,7 +120,8 @@ async fn unauthorized(
     (StatusCode::UNAUTHORIZED, ask, format!("{why}\n")).into_response()
 }
 
-/// A token wins, because a browser adds the password that it has for the console by itself.
+/// The credential of a request. A token wins over a password, because a browser automatically adds
+/// the password that it has stored for the console.
 fn credential(guard: &Guard, request: &Request) -> Credential {
     match (
         parameters(request.uri(), "token").next(),

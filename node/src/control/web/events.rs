@@ -44,10 +44,10 @@ struct Events {
     /// `None` after the end of the session.
     reader: Option<Reader>,
     encoder: Encoder,
-    /// The permitted prefixes, and those of them that are not ready.
+    /// The permitted prefixes, and the subset that is not ready yet.
     prefixes: Vec<Bytes>,
     pending: BTreeSet<Bytes>,
-    /// Whether the session has taken all subscriptions.
+    /// Whether the session has processed all subscriptions.
     has_subscribed: bool,
 }
 
@@ -81,7 +81,7 @@ pub(in crate::control) async fn subscribe(
         put_command(&mut commands, "SUBSCRIBE", prefix);
     }
 
-    // System topics get no `$zmesh.ready`. The answer to this shows that they are subscribed.
+    // System topics get no `$zmesh.ready`, so the answer to this PING confirms them.
     commands.extend(heartbeat::numbered_ping(0));
     writer.send(commands.into()).await;
     caller.connection.keep(writer);
@@ -113,7 +113,8 @@ pub(super) fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
     } else if asked.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
         format!("a prefix has at most {MAX_PREFIX_BYTES} bytes")
     } else if has_group || asked.iter().any(|it| it.starts_with(GROUP) || is_name(it)) {
-        // Any web page can make a browser send a GET, so that must not take messages from others.
+        // Any web page can make a browser send a GET, so a GET must not take messages away from
+        // other subscribers.
         "groups and named subscribers need a WebSocket".into()
     } else {
         return Ok(asked);
@@ -121,7 +122,7 @@ pub(super) fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
     Err(Failure::bad_request(problem))
 }
 
-/// The parts of these prefixes that a rule permits. Fails if one of them has none.
+/// The parts of these prefixes that a rule permits. Fails if a prefix has no permitted part.
 pub(super) async fn permitted(
     shared: &Shared,
     peer: SocketAddr,
@@ -182,8 +183,8 @@ pub(in crate::control) async fn deny(
     right.denial(prefix)
 }
 
-/// `EventSource` gives up after any status but 200. So it gets a passing failure as an event,
-/// after the lines in `fields`.
+/// Refuses a stream. `EventSource` gives up after any status but 200, so it gets a transient
+/// failure as an event instead, after the lines in `fields`.
 pub(super) fn refuse(
     failure: Failure,
     headers: &HeaderMap,

@@ -1,6 +1,6 @@
 //! `GET /api/v1/follow`: the messages of some topics as server-sent events, whose ids are cursors.
 //!
-//! The stream stands for a DEALER socket that sends `$zmesh.read` whenever the client has taken the
+//! The stream acts as a DEALER socket that sends `$zmesh.read` whenever the client has consumed the
 //! topic's last page. Any error ends the stream, because a browser resumes by itself.
 
 mod query;
@@ -28,7 +28,7 @@ use crate::zmtp::local::Received;
 
 /// The events of one client.
 ///
-/// Invariant: each topic has either one open read, or the page that is being written.
+/// Invariant: each topic has either one open read, or a page that is being written.
 struct Events {
     caller: Caller,
     /// `None` after an error.
@@ -69,8 +69,8 @@ pub(in crate::control) async fn follow(
 }
 
 impl Events {
-    /// Waits for an answer about each topic, because only a status stops a browser that asks in
-    /// vain.
+    /// Waits for an answer about each topic before responding, because only an HTTP error status
+    /// stops a browser from repeating a hopeless request.
     async fn open(shared: &Shared, caller: Caller, mut topics: Topics) -> Result<Self, Failure> {
         let socket = WebSocketType {
             name: "DEALER".into(),
@@ -180,8 +180,8 @@ impl Page {
                 if self.is_empty {
                     topics.handle_end(topic, end);
                 }
-                // An id without data moves the client's cursor, and keeps proxies from closing. One
-                // topic is enough for the latter.
+                // An id without data moves the client's cursor. It also keeps proxies from closing
+                // an idle stream, and the first topic is enough for that.
                 if has_moved || topic == 0 {
                     encoder.raw(topics.id_line()).raw("\n");
                 }
@@ -190,7 +190,7 @@ impl Page {
     }
 }
 
-/// Sends reads. If the session has ended, its reader says why.
+/// Sends the reads. If the session has ended, its reader will report why.
 async fn ask(session: &Session, topics: &Topics, questions: &[Question]) {
     let reads = questions.iter().flat_map(|it| topics.read(*it));
     session.writer.send(Vec::from_iter(reads).into()).await;

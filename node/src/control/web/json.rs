@@ -1,6 +1,6 @@
 //! Messages as JSON. A frame is a string if it is UTF-8, and otherwise `{"base64":"…"}`.
 //!
-//! Large frames are encoded in pieces, because each of many clients may get the same one.
+//! Large frames are encoded in pieces, because many clients may receive the same frame at once.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ use zmesh_core::text;
 
 use crate::zmtp::local::unread::holding;
 
-/// The size of one write, if that much waits.
+/// The size of one write, if enough data is waiting.
 pub(super) const WRITE_BYTES: usize = 24 << 10;
 
 /// The bytes of a frame that are encoded at a time: a multiple of 3, for Base64.
@@ -56,7 +56,7 @@ impl Encoder {
         self.list(frames, Self::frame)
     }
 
-    /// Adds a string in the form of names, which has `\xff` for bytes that are not text.
+    /// Adds a string that is escaped like a name, with `\xff` for bytes that are not text.
     pub(in crate::control) fn escaped(&mut self, bytes: Bytes) -> &mut Self {
         self.raw("\"").0.push_back(Part::Escaped(bytes));
         self.raw("\"")

@@ -30,8 +30,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client may take to read a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The limit of a body without `Content-Length`. It must be collected, because a frame begins with
-/// its length. Other bodies pass through the session's budgets.
+/// The limit for a body without `Content-Length`. Such a body must be buffered, because a frame
+/// starts with its length. Other bodies stream through the session, and count against its budgets.
 const MAX_CHUNKED_BYTES: usize = 1 << 20;
 
 const NO_SNIFFING: (&str, &str) = ("x-content-type-options", "nosniff");
@@ -83,7 +83,8 @@ pub(in crate::control) async fn push(
     };
     let mut command = Command::new(verb, &["queue", "delay", "track"], &request)?;
     if is_tracked {
-        // The id and the routing id already stand for the idempotency key.
+        // Leave the key frame empty, because the id and the routing id already carry the
+        // idempotency key.
         command.frames.insert(2, Vec::new());
     }
 
@@ -159,7 +160,8 @@ impl Command {
                     "an Idempotency-Key has 1 to 255 bytes",
                 ));
             }
-            // Ids belong to a routing id, so the keys of different topics cannot collide.
+            // Ids are scoped by routing id, which includes the name. So the keys of different
+            // topics cannot collide.
             Some(key) => (key.as_bytes(), [b"$zmesh.http ", &name[..]].concat()),
             None => (&b"1"[..], Vec::new()),
         };
@@ -169,7 +171,8 @@ impl Command {
     }
 }
 
-/// Waits while acked writes are slowed. The node cannot pause a session that writes only once.
+/// Waits while the node throttles acked writes. Pausing the session would have no effect, because
+/// it writes only once.
 async fn await_turn(shared: &Shared) {
     let turn = shared
         .data
@@ -190,13 +193,14 @@ async fn exchange(
     let waits = request.headers().contains_key(header::EXPECT);
     caller.enter(shared)?;
     let (body, length) = measure(request.into_body(), shared.web.uploads.begin()).await?;
+
     let mut head = Vec::new();
     for frame in &command.frames {
         put_header(&mut head, true, frame.len());
         head.extend_from_slice(frame);
     }
-
     put_header(&mut head, false, length);
+
     let limit = shared.web.limits.message_bytes;
     if head.len().saturating_add(length) > limit {
         if !waits {
@@ -261,7 +265,8 @@ async fn measure(mut body: Body, mut whole: Upload) -> Result<(Body, usize), Fai
     Ok((Body::from_stream(stream::iter(blocks)), length))
 }
 
-/// Reads a refused body beside the response. Many clients read that only after they have sent all.
+/// Discards a refused body in the background. Many clients read the response only after they have
+/// sent the whole body.
 fn skip(mut body: Body) {
     let skipped = async move { while body.frame().await.is_some_and(|it| it.is_ok()) {} };
     tokio::spawn(tokio::time::timeout(BODY_TIMEOUT, skipped));

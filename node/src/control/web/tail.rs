@@ -1,6 +1,6 @@
 //! `GET /api/v1/tail`: a sample of the newest messages, for people who watch.
 //!
-//! The node itself subscribes, and reads everything at once. So a page that stalls cannot block
+//! The node subscribes itself, and reads each message immediately. So a stalled page cannot block
 //! publishers, and holds no connection between its requests.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -37,7 +37,7 @@ const MESSAGES: usize = 50;
 const FRAMES: usize = 16;
 const MESSAGE_BYTES: usize = 2000;
 
-/// The tails by their ids. Each has one task, which removes it in the end.
+/// The tails by id. Each tail has one task, which removes the tail when it ends.
 #[derive(Default)]
 pub(super) struct Tails(Mutex<HashMap<u32, Tail>>);
 
@@ -79,7 +79,8 @@ pub(in crate::control) async fn tail(
 
 async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Result<Sample, Failure> {
     let asked = asked_prefixes(uri)?;
-    // The request has shown a password, but the read-only one opens no session.
+    // The request is already authenticated. Use the full password, because the read-only password
+    // opens no session.
     let password = shared.guard.borrow().http_tokens().into_iter().next();
     let caller = Caller {
         connection: Arc::new(connection.detached(shared.web.unread.open(|| {}))),

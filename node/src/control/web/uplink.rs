@@ -1,5 +1,5 @@
-//! Accepts the WebSockets of edges. They need no password, because the data thread admits only
-//! uplinks with CURVE through them.
+//! Accepts the WebSockets of edges. They need no password, because the data thread accepts only
+//! CURVE uplinks over them.
 
 use std::sync::Arc;
 
@@ -22,9 +22,9 @@ use crate::driver::web::{WebArrival, WebUplink};
 use crate::zmtp::CloseReason;
 use crate::zmtp::websocket::bridge::{Bridge, REFUSAL_HEADER, SUBPROTOCOL};
 
-/// A path with this word serves only uplinks, so an ingress that forwards it exposes nothing else.
-/// The word counts anywhere, because an ingress matches the normalized path but forwards the
-/// original, such as `/sub/../zmesh-uplink`.
+/// A path that contains this word serves only uplinks, so an ingress that forwards it exposes
+/// nothing else. The word counts anywhere in the path, because an ingress matches the normalized
+/// path but forwards the original, such as `/sub/../zmesh-uplink`.
 const RESERVED: &str = "zmesh-uplink";
 
 const NO_UPGRADE: &str = "the ingress does not upgrade to an uplink: let it use HTTP/1.1, and pass \

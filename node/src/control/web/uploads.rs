@@ -1,5 +1,5 @@
-//! Collects uploads whose length is unknown: fragmented WebSocket messages, and chunked bodies. A
-//! ZMTP frame begins with its length, so only other uploads can stream into their session.
+//! Buffers uploads of unknown length: fragmented WebSocket messages, and chunked bodies. A ZMTP
+//! frame starts with its length, so only uploads of known length can stream into their session.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use zmesh_core::memory::Usage;
 use crate::zmtp::CloseReason;
 use crate::zmtp::local::unread::{SMALL_BYTES, holding};
 
-/// Memory is granted in blocks. The first of each upload is free.
+/// Memory is granted in blocks. The first block of each upload does not count against the budget.
 const BLOCK_BYTES: usize = SMALL_BYTES;
 
-/// While others wait, each block must arrive within this time.
+/// While the budget is exhausted, each block must arrive within this time.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The memory of all uploads.
@@ -24,7 +24,8 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Uploads {
     budget: usize,
     blocks: Arc<Semaphore>,
-    /// One upload at a time may exceed the budget, because otherwise none might complete.
+    /// One upload at a time may exceed the budget. Otherwise all uploads could end up waiting for
+    /// each other.
     overdraft: Arc<Semaphore>,
 }
 
@@ -102,7 +103,8 @@ impl Upload {
             let Uploads {
                 blocks, overdraft, ..
             } = self.all.clone();
-            // Otherwise the scheduler could make a free block look taken.
+            // Try without waiting first. Otherwise the scheduler could make a free block look
+            // taken.
             permit = Arc::clone(&blocks).try_acquire_owned().ok();
             if permit.is_none() {
                 tokio::select! {
@@ -116,7 +118,7 @@ impl Upload {
         self.due_at = Instant::now() + BLOCK_TIMEOUT;
     }
 
-    /// The bytes in their order. Each block frees its room when the session has read it.
+    /// The blocks, in order. Each block frees its memory when the session has read it.
     pub(super) fn into_blocks(self) -> impl Iterator<Item = Bytes> {
         let blocks = self.blocks.into_iter();
         let overdraft = Arc::new(self.overdraft);

@@ -21,7 +21,7 @@ use crate::zmtp::CloseReason;
 use crate::zmtp::frames::{command_parts, frames};
 use crate::zmtp::greeting::{self, property_of};
 
-/// The subprotocols, the preferred one first.
+/// The subprotocols, in order of preference.
 const PROTOCOLS: [(&str, Mechanism); 3] = [
     ("ZWS2.0/NULL", Mechanism::Null),
     ("ZWS2.0/PLAIN", Mechanism::Plain),
@@ -70,7 +70,8 @@ pub(in crate::control) async fn upgrade(
     Ok(switch(key, protocol))
 }
 
-/// The answer to the key of a request, if that is for a WebSocket of version 13.
+/// The `Sec-WebSocket-Accept` value for a request, or `None` unless it asks for a WebSocket of
+/// version 13.
 pub(super) fn accept_key(headers: &HeaderMap) -> Option<String> {
     let version = headers.get(header::SEC_WEBSOCKET_VERSION)?;
     let key = headers.get(header::SEC_WEBSOCKET_KEY)?;
@@ -95,7 +96,7 @@ pub(super) fn switch(accept_key: String, protocol: &str) -> Response {
     (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
 }
 
-/// The socket that a path names. Its type is empty if the path names none.
+/// The socket that a path names. The socket's type is empty if the path names no type.
 fn socket_of(uri: &Uri) -> WebSocketType {
     let types = [
         "SUB", "PUB", "XSUB", "XPUB", "REQ", "DEALER", "PUSH", "REP", "PULL",

@@ -1,5 +1,5 @@
-//! Translates between ZMTP and WebSocket messages. Each of those is one frame behind a byte of
-//! flags (ZeroMQ RFC 45).
+//! Translates between ZMTP and WebSocket messages. Each WebSocket message is a flags byte followed
+//! by one frame (ZeroMQ RFC 45).
 
 mod outgoing;
 
@@ -34,7 +34,7 @@ type Stream = TokioIo<Upgraded>;
 /// How a connection begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mechanism {
-    /// With the routing ids.
+    /// No handshake: the two sides only exchange their routing ids.
     None,
     Null,
     Plain,
@@ -75,7 +75,7 @@ impl Zws {
         sent.map_err(|_| CloseReason::PeerClosed)
     }
 
-    /// Receives one.
+    /// Receives a command or a routing id of the handshake.
     pub(super) async fn receive(&mut self, is_command: bool) -> Result<Bytes, CloseReason> {
         let (flags, limit) = match is_command {
             true => (COMMAND, MAX_READY_BYTES),
@@ -131,7 +131,8 @@ impl Zws {
 
     /// Closes the connection with a reason.
     pub(super) async fn refuse(mut self, refusal: Refusal) {
-        // Unread data would reset the connection before the client has the reason.
+        // Discard incoming data. Unread data would reset the connection before the client has the
+        // reason.
         let ended = self.outgoing.end(&refusal);
         let rest = self.receiver.incoming.skip_rest();
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, async { tokio::join!(ended, rest) }).await;
@@ -142,7 +143,7 @@ impl Receiver {
     /// Passes one message on as a ZMTP frame. If the session has ended, the other direction closes
     /// the connection.
     async fn pass_message(&mut self, writer: &Writer) -> Result<(), CloseReason> {
-        // A throttled client must not take the room for uploads.
+        // Wait for room first, so that a throttled client does not hold upload memory.
         writer.room().await;
         let (bytes, left) = self.next_data(Some(writer)).await?;
         let Some(mut left) = left else {
@@ -178,7 +179,7 @@ impl Receiver {
         }
     }
 
-    /// The fields of the next [`Piece::Data`]. Pongs before it go to the session.
+    /// The fields of the next [`Piece::Data`]. Any pongs that precede it go to the session.
     async fn next_data(
         &mut self,
         session: Option<&Writer>,
@@ -198,7 +199,8 @@ impl Receiver {
     }
 }
 
-/// The start of a WebSocket message of this length, as the start of a ZMTP frame.
+/// Converts the start of a WebSocket message to the start of a ZMTP frame. `length` is the length
+/// of the whole message.
 fn translate(start: &[u8], length: usize) -> Result<Bytes, CloseReason> {
     let [flags @ (LAST | MORE | COMMAND), body @ ..] = start else {
         return Err(CloseReason::BadFrame);

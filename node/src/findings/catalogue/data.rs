@@ -76,7 +76,7 @@ pub const SINGLE_COPY: Kind = Kind::new("single_copy", Minor, "copies")
         "A node acks with a single copy, because the other members are gone",
         "bring a member back, or run `zmesh forget` for each if the node should stay alone",
     )
-    // This outlasts the reboot of the other host in a mesh of two.
+    // The delay is longer than a reboot of the other host in a mesh of two nodes.
     .ticket("ZmeshSingleCopy", 900);
 pub const ACKS_WAIT: Kind = Kind::new("acks_wait", Critical, "copies")
     .says(

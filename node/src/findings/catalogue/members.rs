@@ -3,14 +3,16 @@
 use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
-/// A member that Prometheus reaches is cut off, not dead. ZmeshViewsDisagree pages for that.
+/// If Prometheus can still scrape a member, the member is cut off rather than dead.
+/// ZmeshViewsDisagree pages for that case.
 const SCRAPED: &str = "on (job, cluster, edge, subject) label_replace(zmesh:node_info and on \
     (job, cluster, node, instance) zmesh_ready == 1, \"subject\", \"$1\", \"node\", \"(.+)\")";
 
-/// If Prometheus also scrapes the rest of the mesh, ZmeshViewsDisagree pages.
+/// Suppresses an alert in a split mesh. If Prometheus also scrapes the rest of the mesh,
+/// ZmeshViewsDisagree pages instead.
 pub(super) const SPLIT: &str = "on (job, cluster) zmesh:views > 1";
 
-/// ZmeshDiskFails pages for the node itself.
+/// Suppresses an alert if ZmeshDiskFails already pages for the same node.
 const FAILING_DISK: &str = "on (job, cluster, subject) label_replace(\
     zmesh_finding{finding=\"disk_failing\"} > 0, \"subject\", \"$1\", \"node\", \"(.+)\")";
 

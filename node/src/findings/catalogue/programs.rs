@@ -3,13 +3,15 @@
 use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
-/// Another node may know more about the same service. The failures of an outage stay in the rate
-/// for a while, and have had their page.
+/// Suppresses milder alerts for a service that is down, which another node may have reported. This
+/// lasts five minutes longer, because the failures of an outage stay in the rate for a while, and
+/// have already paged.
 const DOWN: &str = "on (job, cluster, subject) (zmesh_finding{finding=\"service_down\"} > 0 or \
     last_over_time(ALERTS{alertname=\"ZmeshServiceDown\", alertstate=\"firing\"}[5m]))";
 
-/// Dropped messages, slow subscribers and evictions have alerts of their own. Gaps are routine for
-/// followers that have been away, and messages without a receiver for some publishers.
+/// The drops that raise no ZmeshDataDropped. Dropped messages, slow subscribers and evictions have
+/// their own alerts. Gaps are routine for followers that have been away, and messages without a
+/// receiver are routine for some publishers.
 const ALERTED_ELSEWHERE: &str = "on (job, cluster, node, subject) zmesh_finding{\
     finding=\"data_dropped\", subject!~\"values_refused|feed_trimmed|edge_forbidden\"}";
 

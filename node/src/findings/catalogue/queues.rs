@@ -3,8 +3,8 @@
 use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
-/// The findings that explain why the tasks for any queue are not committed. They hide
-/// [`PUSHES_WAIT`], and so does [`QUEUE_FULL`] for the same queue.
+/// The findings that explain why pushes to any queue are not committed. They hide [`PUSHES_WAIT`].
+/// [`QUEUE_FULL`] also hides it, but only for the same queue.
 pub(in crate::findings) const CAUSES_OF_WAITING_PUSHES: &str =
     "stray_queues|tasks_over_budget|acks_wait|disk_failing|link_down";
 const PUSHES_EXPLAINED: &str = "on (job, cluster) zmesh_finding{finding=~\"\

@@ -7,7 +7,7 @@ use crate::findings::words::{bytes, counted, duration, left_of, some_of};
 use crate::findings::{Facts, Finding, standby};
 use crate::report::current::{Disk, Member, Overview};
 
-/// From this percentage of their memory on, last values may soon be evicted.
+/// Once last values fill this percentage of their memory, they may soon be evicted.
 const NEARLY_FULL_PERCENT: u64 = 90;
 
 /// Pushers time out if a sync takes this long.
@@ -16,10 +16,12 @@ const STALLED_SECONDS: f64 = 5.0;
 /// An ack waits for up to four syncs, and a healthy disk needs milliseconds for each.
 const SLOW_SECONDS: f64 = 0.5;
 
-/// The database may double its size at once, and needs this much in any case.
+/// A disk needs at least this much free space, and as much as the database has, because the
+/// database may double in size at once.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
-/// The subject of all findings about missing data, so that one can follow another in a check.
+/// The subject of all findings about missing data. Sharing it lets a check match two different
+/// findings across its snapshots.
 const ABSENT: &str = "absent members";
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
@@ -86,7 +88,8 @@ fn history(facts: Facts) -> Vec<Finding> {
 fn moving(facts: Facts) -> Option<Finding> {
     let name = facts.name();
     let moving = facts.overview.moving?;
-    // Nobody confirms the hand-off of an unreachable node. Its own finding names the remedy.
+    // Nobody confirms the hand-off of an unreachable node. The finding about that node already
+    // names the remedy.
     let own = facts.members.iter().find(|it| it.name == name);
     if own.is_some_and(|it| it.standby.as_deref() == Some("unreachable")) {
         return None;
@@ -102,7 +105,7 @@ fn moving(facts: Facts) -> Option<Finding> {
     Some(MOVE_STUCK.found(name, format!("{text}, without progress for {time}")))
 }
 
-/// A node that joins or leaves has no finding, so neither has a mesh that stops as a whole.
+/// Only a ready node reports this, so that stopping the whole mesh raises no finding.
 fn without_replica(facts: Facts) -> Option<Finding> {
     let name = facts.name();
     let overview = facts.overview;
@@ -114,11 +117,12 @@ fn without_replica(facts: Facts) -> Option<Finding> {
         return Some(ACKS_WAIT.found(name, text));
     }
 
-    let is_gone = |it: &&Member| {
-        ["dead", "left"].contains(&&*it.state) || it.standby.as_deref() == Some("unreachable")
+    let is_gone = |member: &&Member| {
+        ["dead", "left"].contains(&&*member.state)
+            || member.standby.as_deref() == Some("unreachable")
     };
     let gone = facts.members.iter().filter(is_gone).map(|it| &it.name);
-    // After a restart, only its disk remembers them.
+    // After a restart, only this node's disk remembers the former members.
     let gone = gone.chain(&overview.absent_disks).filter(|it| *it != name);
     let gone = Vec::from_iter(BTreeSet::from_iter(gone));
     let has_data = overview.tasks.queues > 0 || overview.kept.topics > 0;
@@ -175,7 +179,8 @@ fn absences(facts: Facts) -> Option<Finding> {
     let lost = Vec::from_iter(BTreeSet::from_iter(lost.filter(is_running)));
     let awaited = Vec::from_iter(missing.iter().filter(|it| !lost.contains(it)));
     let away = Vec::from_iter(absent_disks.iter().filter(|it| !lost.contains(it)));
-    // Their successors may have other names.
+    // These members are not running again under the same name; their replacements may have other
+    // names.
     let ended = Vec::from_iter(facts.local.emptied.iter().filter(|it| !lost.contains(it)));
     let says = |names: &[&String], before: &str, after: &str| {
         (!names.is_empty()).then(|| format!("{before}{}{after}", some_of(names)))
@@ -193,7 +198,8 @@ fn absences(facts: Facts) -> Option<Finding> {
     ];
 
     let text = Vec::from_iter(texts.into_iter().flatten()).join(", and ");
-    // A node that has met nobody cannot know whether its mesh has data. That is `node_alone`.
+    // A node that has met nobody cannot know whether its mesh has data. `node_alone` covers that
+    // case.
     let awaits_seeds =
         !awaited.is_empty() && awaited.iter().all(|it| node.silent_seeds.contains(it));
     let kind = [DATA_MISSING, DATA_AT_RISK][usize::from(missing.is_empty())];

@@ -1,4 +1,4 @@
-//! The findings about uplinks, at an edge and at a hub. Each side works without the other.
+//! The findings about uplinks, at an edge and at a hub. Each side detects them without the other.
 
 use std::collections::BTreeSet;
 
@@ -7,14 +7,15 @@ use crate::findings::words::{counted, duration, some_of, thousands, uplink_state
 use crate::findings::{Facts, Finding, Mute};
 use crate::report::current::{EdgeWait, Member};
 
-/// A name on which the nodes of an edge agree, also while it is offline or split, or one is dead.
+/// A name for the edge on which its nodes agree, even while it is offline or split, or a node is
+/// dead.
 pub(crate) fn edge_name(members: &[Member]) -> &str {
     let members = members.iter().filter(|it| it.state != "left");
     members.map(|it| &*it.name).min().unwrap_or_default()
 }
 
-/// One finding counts the edges that are away, because there can be thousands. An edge that `mute`
-/// names gets a finding of its own instead.
+/// A single finding counts all absent edges, because there can be thousands. An edge that `mute`
+/// names gets its own finding instead.
 fn away(facts: Facts) -> Vec<Finding> {
     let mutes = Mute::all(&facts.local.configured.mutes);
     let mutes = mutes.filter(|it| it.kind.name == EDGE_AWAY.name);

@@ -7,7 +7,7 @@ use crate::findings::{Facts, Finding, Signal};
 /// A healthy link sends this much in a fraction of a second.
 const BACKLOG_BYTES: u64 = 8_000_000;
 
-/// An idle link has this many lossy seconds of 60 if about 4 % of its packets are lost.
+/// At about 4 % packet loss, an idle link has this many lossy seconds out of 60.
 const LOSSY_SECONDS: u32 = 5;
 const SUSPICIOUS_SECONDS: u32 = 2;
 
@@ -16,7 +16,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let overview = facts.overview;
     let links = &facts.local.links;
     let mut found = lossy(name, links);
-    // An unreachable member is the finding, and not each link from or to it.
+    // Report an unreachable member once, instead of each link from or to it.
     let is_unreachable = |name: &str| {
         let mut members = facts.members.iter();
         members.any(|it| it.name == name && it.standby.as_deref() == Some("unreachable"))
@@ -46,9 +46,11 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     found
 }
 
-/// If most of its links are lossy, the node itself is the cause. Otherwise their other ends are.
+/// If most of a node's links are lossy, the node itself is blamed. Otherwise the peers of the lossy
+/// links are blamed.
 fn lossy(name: &str, links: &[Signal]) -> Vec<Finding> {
-    // A full line drops the packets of all links that share it. A backlog shows if that does harm.
+    // A saturated line drops packets on all links that share it. If that does harm, it shows as a
+    // backlog.
     if links.iter().any(|it| it.is_congested) {
         return Vec::new();
     }

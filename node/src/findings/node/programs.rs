@@ -29,10 +29,10 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     found.extend(slow(overview));
     found.extend(local.recent_drops.iter().map(|it| dropped(name, it)));
     found.extend(duplicate(name, &local.refusals));
-    found.extend(local.wildcard.iter().map(|it| {
+    found.extend(local.wildcard.iter().map(|wildcard| {
         let text = format!(
             "{} subscribes to a pattern at {name}: {}",
-            it.client, it.hint
+            wildcard.client, wildcard.hint
         );
         SUBSCRIBER_WILDCARD.found(name, text)
     }));
@@ -76,7 +76,8 @@ fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
                 reason.refusal()?
             );
             let remedy = match reason {
-                // The log's remedy also covers other nodes.
+                // The remedy in the log also addresses other nodes, so use a remedy for clients
+                // only.
                 CloseReason::Encryption => {
                     "give them mesh.key as ZMQ_CURVE_SERVERKEY or --server-key, or admit them with \
                      plain-clients"
@@ -108,7 +109,7 @@ fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
 }
 
 fn duplicate(node: &str, refusals: &[Refusal]) -> Option<Finding> {
-    let mut names = refusals.iter().filter_map(|it| match it {
+    let mut names = refusals.iter().filter_map(|refusal| match refusal {
         Refusal::Replaced(name, address) => Some((name, address)),
         _ => None,
     });

@@ -7,12 +7,12 @@ use crate::findings::words::{bytes, counted, duration, some_of, tasks, thousands
 use crate::findings::{Facts, Finding};
 use crate::report::current::{BlockedTopic, Queue, Worker};
 
-/// Time for a new replica to complete after a node has joined or left. A large one may take
-/// longer while it makes progress.
+/// How long a new replica may take to complete after a node has joined or left. A large replica may
+/// take longer while it makes progress.
 const REPLICATION_SECONDS: f64 = 60.0;
 
-/// From this number of stray queues in the mesh on, a program probably creates one with each
-/// message. A node assumes that each owner has as many as itself.
+/// With this many stray queues in the mesh, a program probably creates a queue with each message. A
+/// node estimates the total by assuming that each owner has as many as itself.
 const MANY_STRAY_QUEUES: u64 = 100;
 
 const START_CONSUMER: &str = "start a consumer: a group loses messages when it is full or its \
@@ -24,7 +24,8 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     let stray = overview.tasks.stray_queues;
     let has_many = stray * u64::from(overview.node.view_size.clamp(1, 10)) >= MANY_STRAY_QUEUES;
-    // Their names are payloads, and would hide the other findings.
+    // Skip stray queues if there are many. Their names are payloads, and their findings would hide
+    // the others.
     for queue in facts.queues.iter().filter(|it| !(has_many && it.stray)) {
         found.extend(workers(queue, is_outbox(facts, queue)));
         found.extend(failing(queue).filter(|_| !is_outbox(facts, queue)));
@@ -94,7 +95,8 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
         let text = format!("all tasks of {name} have failed for {}", duration(seconds));
         QUEUE_OUTAGE.found(name, text)
     } else if queue.ready > 0 && !has_workers {
-        // The operator expects such a wait, as for a worker from cron.
+        // With `warn-after` set, the operator expects such a wait, for example for a worker that
+        // cron starts.
         if queue.warn_after_seconds.is_some() && !queue.behind {
             return None;
         }

@@ -7,13 +7,15 @@ use crate::findings::words::{counted, duration, some_of};
 use crate::findings::{Facts, Finding};
 use crate::report::current::Difference;
 
-/// Automatic renewals happen earlier than this.
+/// How long before its expiry a certificate is reported. Automatic renewals happen earlier than
+/// this.
 pub(crate) const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let editions = differing_editions(facts);
-    // The same rules have different effects in two editions.
+    // The same rules have different effects in two editions, so differing editions explain
+    // differences between queue rules.
     let is_explained = |it: &&Difference| editions.is_some() && it.queue.is_some();
     let differences = facts.differences.iter().filter(|it| !is_explained(it));
     let mut found = Vec::from_iter(differences.map(differing));
@@ -75,7 +77,8 @@ fn without_key(facts: Facts, rule: &str) -> Finding {
     RULE_WITHOUT_KEY.found(rule, text).advise(remedy)
 }
 
-/// The rule of an absent member also remains for a while after a rolling update has removed it.
+/// The finding for a differing setting. A rule that only an absent member had gets a milder
+/// finding, because it also lingers for a while after a rolling update has removed it.
 fn differing(difference: &Difference) -> Finding {
     let subject = match difference.prefix.as_ref().or(difference.queue.as_ref()) {
         Some(name) => format!("{} of {name}", difference.setting),

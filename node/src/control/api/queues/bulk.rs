@@ -1,7 +1,7 @@
 //! Retries or discards many dead letters of a queue, or retries its failed tasks now.
 //!
-//! The disks write each retried task anew. So the owner works in small steps, and waits for the
-//! disks between two steps. A request that runs out of time names the place at which to continue.
+//! Each retried task is written to disk again. So the owner works in small steps, and waits for the
+//! disks between steps. A request that runs out of time returns the position at which to continue.
 
 use std::time::{Duration, Instant};
 
@@ -19,22 +19,23 @@ use crate::control::api::elsewhere::{ask_all, with_query};
 use crate::control::api::{Answer, Asked, Stopping};
 use crate::driver::Driver;
 
-/// After this time, a request begins no further round. Commands wait for 15 s.
+/// After this time, a request starts no further round. The command-line tools wait for 15 s.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long one node works in a round. The node that has asked waits longer.
+/// How long a node works in one round. The requesting node waits longer than this.
 const NODE_TIME: Duration = Duration::from_millis(1500);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The position behind all tasks. Only their confirmation is then missing.
+/// The position after the last task. At this position, only the confirmation is still missing.
 const END: u64 = u64::MAX;
 
-/// Makes a request that names one task fail, instead of changing all.
+/// A request that names a single task must fail, instead of changing all tasks.
 const TAKES_NO_ID: &str =
     "this changes many tasks, and takes no id: use /api/v1/dead-task for one\n";
 
-/// A node of 0.2.2 would ignore the reason and retry all, so reasons have a route that it refuses.
+/// A node of 0.2.2 would ignore the reason and retry all dead letters. So reasons use a separate
+/// route, which such a node refuses.
 const TAKES_NO_REASON: &str = "this retries all dead letters: use /api/v1/retry for a reason\n";
 
 #[derive(Deserialize)]
@@ -47,7 +48,7 @@ pub(in crate::control) struct BulkQuery {
     /// Retry the tasks that wait for their next attempt, instead of dead letters.
     #[serde(default)]
     failed: bool,
-    /// Only nodes send it. Those of 0.2.2 leave it out.
+    /// Only other nodes send this field, and nodes of 0.2.2 leave it out.
     #[serde(default)]
     action: Action,
 }
@@ -61,18 +62,19 @@ enum Action {
     RetryFailed,
 }
 
-/// The released `Retried`, with the place at which an unfinished command continues.
+/// The public `Retried` answer, plus the position at which an unfinished command continues.
 #[derive(Default, Serialize, Deserialize)]
 struct Retried {
     tasks: u64,
     #[serde(default)]
     silent: Vec<String>,
-    /// The process and its position, because positions differ between copies of the queue.
+    /// The node's instance and a position. The instance is needed because positions differ between
+    /// copies of the queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
 
-/// Runs a command at this node, for the node that an operator has asked.
+/// Runs a command at this node, on behalf of the node that received the operator's request.
 pub(in crate::control) async fn here(
     State(shared): Asked,
     Query(query): Query<BulkQuery>,
@@ -150,7 +152,8 @@ async fn round(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
     Some(all)
 }
 
-/// This node counts as silent unless it has changed all tasks, and the change survives a crash.
+/// Runs one round at this node. The node reports itself as silent unless it has changed all tasks,
+/// and the change would survive a crash.
 async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
     let queue = Bytes::from(text::bytes(&query.queue));
     let end = Instant::now() + NODE_TIME;
@@ -177,6 +180,7 @@ async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
             break;
         }
     }
+
     if tasks > 0 {
         let queue = &query.queue;
         let reason = &query.reason;
@@ -211,8 +215,8 @@ impl BulkQuery {
         Bulk { action, reason }
     }
 
-    /// The request to the other nodes. One of 0.2.2 would ignore the action and the reason, so it
-    /// gets these under a path that it refuses.
+    /// The request for the other nodes. A node of 0.2.2 would ignore the action and the reason, so
+    /// requests with them use a path that it refuses.
     fn for_others(&self) -> String {
         let mut parts = vec![("queue", &self.queue[..])];
         parts.extend(self.after.as_deref().map(|it| ("after", it)));
@@ -229,7 +233,8 @@ impl BulkQuery {
     }
 }
 
-/// Whether the queue's changes so far pass `test` before the `end`.
+/// Waits until the queue's changes so far pass `test`. Returns false if that does not happen before
+/// `end`.
 async fn is_stored(
     shared: &Shared,
     queue: &Bytes,

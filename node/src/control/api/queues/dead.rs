@@ -18,7 +18,8 @@ use crate::control::api::{Answer, Asked, Stopping};
 use crate::driver::Driver;
 use crate::report::current as report;
 
-/// A dead letter is read in parts of this size, so that no node holds a large one twice.
+/// A dead letter is read in parts of this size, so that no node needs a second copy of a large dead
+/// letter.
 const PART_BYTES: usize = 256 << 10;
 
 #[derive(Deserialize)]
@@ -77,8 +78,8 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
     let reason = query.reason.clone();
     let range = query.offset..query.offset.saturating_add(max);
     let ask = move |driver: &Driver| {
-        driver.read(|it| {
-            it.queues()
+        driver.read(|core| {
+            core.queues()
                 .find_dead_tasks(&name, &reason, range, driver.now())
         })
     };

@@ -39,7 +39,7 @@ pub(in crate::control) struct ListQuery {
     /// Lists only the dead letters whose reason contains this text.
     #[serde(default)]
     pub(super) reason: String,
-    /// How many of these are skipped.
+    /// How many of the matching dead letters are skipped.
     #[serde(default)]
     pub(super) offset: usize,
 }
@@ -97,10 +97,10 @@ async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::Waitin
     let delayed = query.delayed;
     let without_delayed = query.without_delayed;
     let ask = move |driver: &Driver| {
-        driver.read(|it| match delayed {
-            true => it.queues().delayed_tasks(&name, limit, driver.now()),
-            false if without_delayed => it.queues().ready_tasks(&name, limit, driver.now()),
-            false => it.queues().waiting_tasks(&name, limit, driver.now()),
+        driver.read(|core| match delayed {
+            true => core.queues().delayed_tasks(&name, limit, driver.now()),
+            false if without_delayed => core.queues().ready_tasks(&name, limit, driver.now()),
+            false => core.queues().waiting_tasks(&name, limit, driver.now()),
         })
     };
 

@@ -1,5 +1,5 @@
-//! A page of last values. Its messages stay in the form of ZMTP until they are written, because
-//! their JSON is up to eleven times as large.
+//! A page of last values. Its messages stay in ZMTP encoding until they are written, because their
+//! JSON is up to eleven times as large.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ pub(super) type Topic = (Bytes, Vec<Bytes>);
 /// For each topic, the seconds since its last message.
 type Ages = BTreeMap<String, f64>;
 
-/// Invariant: the topics are sorted, and none up to `next` is left out.
+/// Invariant: the topics are sorted, and no topic up to `next` is left out.
 #[derive(Default)]
 pub(super) struct Page {
     topics: Vec<Topic>,
     next: Option<Bytes>,
     charges: Vec<Charge>,
-    /// Empty, unless the reader has asked for them.
+    /// Empty unless the reader has asked for ages.
     ages: Ages,
 }
 
@@ -40,7 +40,7 @@ struct Head {
     values: report::Values,
     /// The partitions whose current values the node has.
     partitions: PartitionSet,
-    /// The topics whose messages follow this line, with the length of each.
+    /// The topics whose messages follow this line, with the length of each message.
     #[serde(default)]
     lengths: Vec<(String, Vec<usize>)>,
     #[serde(default, skip_serializing_if = "Ages::is_empty")]
@@ -48,7 +48,7 @@ struct Head {
 }
 
 impl Page {
-    /// The first of this node's topics, up to about so many bytes.
+    /// A page of this node's first topics, up to about `enough` bytes.
     pub(super) fn of_own(
         (mut topics, mut next): (Vec<Topic>, Option<Bytes>),
         enough: usize,
@@ -64,7 +64,7 @@ impl Page {
             topics.truncate(last + 1);
         }
 
-        // The readers of one large value share it.
+        // Track large values separately, so that all readers of a value share its cost.
         let messages = topics.iter_mut().flat_map(|it| &mut it.1);
         for message in messages.filter(|it| it.len() > ARENA_BYTES) {
             bytes -= message.len();
@@ -111,7 +111,7 @@ impl Page {
 
     /// Combines the pages of all nodes.
     pub(super) fn merge(pages: Vec<Self>, limit: usize) -> Self {
-        // A node that has more topics has listed all of its own up to here.
+        // End the page at the lowest `next`: up to there, every node has listed all its topics.
         let mut next = pages.iter().filter_map(|it| it.next.clone()).min();
         let mut topics = Vec::new();
         let mut charges = Vec::new();

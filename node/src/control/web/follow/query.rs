@@ -6,12 +6,13 @@ use zmesh_core::wire::values::is_start_of;
 
 use crate::control::web::{Failure, check_repeated_parameters, parameters};
 
-/// The cursors of all topics are in each event, and in one header when a browser reconnects.
+/// Topics are limited because each event carries the cursors of all topics, and so does a single
+/// header when a browser reconnects.
 const MAX_TOPICS: usize = 32;
 
 pub(super) const NOW: &str = "now";
 
-/// Stands between the cursors in the id of an event.
+/// Separates the cursors in the id of an event.
 pub(super) const SEPARATOR: &str = ".";
 
 pub(super) struct Query {
@@ -63,8 +64,8 @@ fn names(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
     Err(Failure::bad_request(problem))
 }
 
-/// `after` counts last, because a browser that reconnects repeats its first query. Polyfills of
-/// `EventSource` send a parameter instead of the header.
+/// The event id to resume from. `after` has the lowest priority, because a reconnecting browser
+/// repeats its original query. Polyfills of `EventSource` send a parameter instead of the header.
 fn last_id(uri: &Uri, headers: &HeaderMap) -> String {
     let header = headers
         .get("last-event-id")
@@ -89,7 +90,8 @@ fn cursors(id: &str, count: usize) -> Result<Vec<String>, Failure> {
     }
 }
 
-/// A cursor is written into the response, so it must not even have white space around it.
+/// A cursor is echoed in the response, so it must be strictly alphanumeric, without even
+/// surrounding white space.
 fn is_valid(topic: &[u8], cursor: &str) -> bool {
     cursor.bytes().all(|it| it.is_ascii_alphanumeric()) && is_start_of(topic, cursor.as_bytes())
 }

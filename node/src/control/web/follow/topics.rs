@@ -1,7 +1,8 @@
 //! Where an event stream is in each of its topics, and whether it has caught up.
 //!
 //! A page does not say whether more messages follow. So the stream asks for the cursor of the
-//! topic's end, and has caught up when it gets there, however many messages arrive meanwhile.
+//! topic's end. It has caught up when it reaches that cursor, however many messages arrive
+//! meanwhile.
 
 use bytes::Bytes;
 use zmesh_core::text;
@@ -26,11 +27,12 @@ struct Topic {
 /// How far a topic is from its end.
 #[derive(PartialEq, Eq)]
 enum Progress {
-    /// The next page begins with the oldest message, which may be newer than any end known by now.
+    /// The next page starts with the oldest message, which may be newer than any end cursor known
+    /// so far.
     Unplaced,
     /// The stream has a position, but does not know the end.
     Placed,
-    /// The end has this cursor.
+    /// The stream is reading towards this end cursor.
     Until(String),
     CaughtUp,
 }
@@ -38,9 +40,9 @@ enum Progress {
 /// A read of the topic with this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {
-    /// For the messages after the topic's cursor.
+    /// Asks for the messages after the topic's cursor.
     Page(usize),
-    /// For the cursor of the topic's end. It is answered at once.
+    /// Asks for the cursor of the topic's end. The node answers at once.
     End(usize),
 }
 
@@ -75,8 +77,8 @@ impl Topics {
         format!("id: {}\n", cursors.join(SEPARATOR))
     }
 
-    /// One read for each topic that is answered at once. Only a single topic gets its first page
-    /// here, because the answers are held until all have arrived.
+    /// One read per topic, of a kind that is answered at once. Only a stream with a single topic
+    /// reads a page here, because the answers stay in memory until all have arrived.
     pub(super) fn first_questions(&self) -> Vec<Question> {
         match &self.all[..] {
             [only] if only.cursor.is_empty() => vec![Question::Page(0)],
@@ -112,7 +114,7 @@ impl Topics {
         (question.topic() < self.all.len()).then_some(question)
     }
 
-    /// Moves a topic's cursor to a place in a page. Returns whether it has changed.
+    /// Moves a topic's cursor to a position in a page. Returns whether the cursor has changed.
     pub(super) fn advance(&mut self, topic: usize, cursor: &str) -> bool {
         let topic = &mut self.all[topic];
         match &topic.progress {
@@ -152,7 +154,8 @@ impl Topics {
         is_due
     }
 
-    /// The topic for the data of a gap. Released clients of a single topic get no name.
+    /// The topic name to put in a gap event. For compatibility with existing clients, a stream with
+    /// a single topic and no `caught-up` gets no name.
     pub(super) fn name_in_gap(&self, topic: usize) -> Option<Bytes> {
         (self.all.len() > 1 || self.wants_caught_up).then(|| self.all[topic].name.clone())
     }

@@ -1,4 +1,5 @@
-//! Writes WebSocket messages. Large frames are not copied, because many clients may get the same.
+//! Writes WebSocket messages. Large frames are not copied, because many clients may receive the
+//! same frame.
 
 use std::io;
 
@@ -14,10 +15,10 @@ use crate::zmtp::CloseReason;
 use crate::zmtp::frames::command_parts;
 use crate::zmtp::local::{Reader, Received};
 
-/// A large frame goes in fragments of this size, so that a Pong can pass it.
+/// A large frame is sent in fragments of this size, so that a Pong can be sent in between.
 const FRAGMENT_BYTES: usize = 128 << 10;
 
-/// The most bytes that the reason in a Close frame can have.
+/// The maximum length of the reason in a Close frame.
 const REASON_BYTES: usize = 123;
 
 /// The node's side of a WebSocket.
@@ -26,7 +27,8 @@ pub(super) struct Outgoing {
     fragment_bytes: usize,
     /// The data of the client's last Ping.
     pings: watch::Receiver<Bytes>,
-    /// Nothing may follow a Close frame, or a frame whose writing was cancelled.
+    /// Whether more may be written. Nothing may follow a Close frame, or a frame whose write was
+    /// cancelled.
     is_open: bool,
 }
 
