@@ -62,6 +62,13 @@ pub(crate) fn first_eight(hasher: &blake3::Hasher) -> u64 {
     u64::from_le_bytes(bytes)
 }
 
+/// One process of a node. The nonce tells it from the earlier and later processes of that node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Process {
+    pub(crate) id: NodeId,
+    pub(crate) nonce: u64,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

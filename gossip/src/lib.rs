@@ -38,7 +38,7 @@ pub use codec::{DecodeError, MAX_PACKET_IN, MAX_PACKET_OUT, decode, encode};
 pub use config::Config;
 pub use gossip::{Gossip, Known, Me};
 pub use id::NodeId;
-pub use member::{InvalidMember, Member, State};
+pub use member::{InvalidMember, Member, State, Versions};
 pub use output::{Event, Output};
 pub use packet::{Body, Header, Kind, Outcome, PROTOCOL_VERSION, Packet, Refusal, Verdict};
 pub use role::{Role, Standby};

@@ -75,13 +75,22 @@ pub struct Member {
     /// How long it has been dead or has left; zero if it is alive or suspect.
     pub age: Duration,
     /// The oldest and the newest supported version of the link protocol.
-    pub versions: (u16, u16),
+    pub versions: Versions,
     /// Fields of later versions, by number. Nodes pass on fields that they do not know.
     pub fields: BTreeMap<u16, Vec<u8>>,
 }
 
-/// The claim of a record: epoch, nonce, incarnation and state, in the order of precedence.
-pub(crate) type Claim = (u64, u64, u64, State);
+/// The oldest and the newest version of a range of versions of the link protocol.
+pub type Versions = (u16, u16);
+
+/// The claim of a record, with its fields in the order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Claim {
+    epoch: u64,
+    nonce: u64,
+    incarnation: u64,
+    state: State,
+}
 
 /// An invalid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -105,7 +114,8 @@ impl Member {
     }
 
     /// Whether it supports a version of the link protocol from the oldest to the newest of these.
-    pub fn supports_any(&self, (oldest, newest): (u16, u16)) -> bool {
+    pub fn supports_any(&self, versions: Versions) -> bool {
+        let (oldest, newest) = versions;
         self.versions.0 <= newest && oldest <= self.versions.1
     }
 
@@ -152,7 +162,12 @@ impl Member {
 
     /// The claim of the record, weaker claims first.
     pub(crate) fn claim(&self) -> Claim {
-        (self.epoch, self.nonce, self.incarnation, self.state)
+        Claim {
+            epoch: self.epoch,
+            nonce: self.nonce,
+            incarnation: self.incarnation,
+            state: self.state,
+        }
     }
 
     /// An upper bound of the encoded size in bytes.

@@ -19,7 +19,8 @@ impl Admission {
         &mut self,
         context: &mut Context,
         header: &Header,
-        (via, name): (String, String),
+        via: String,
+        name: String,
         reason: Refusal,
     ) {
         let verdict = Verdict::Refuse(reason.clone());

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::context::Context;
 use super::links;
-use crate::id::NodeId;
+use crate::id::{NodeId, Process};
 use crate::packet::{Body, Header, Outcome};
 
 #[derive(Debug)]
@@ -44,9 +44,10 @@ impl IndirectProbes {
         context: &mut Context,
         header: &Header,
         requester_seq: u32,
-        (target, nonce): (NodeId, u64),
+        process: Process,
         address: &str,
     ) {
+        let Process { id: target, nonce } = process;
         if context.table.refuses(target) {
             let seq = requester_seq;
             let outcome = Outcome::Refused;
@@ -87,7 +88,11 @@ impl IndirectProbes {
     /// Some links have received data. Their peers count as answered.
     pub(super) fn links_heard(&mut self, context: &mut Context) {
         self.end(context, Outcome::Ack, |context, probe| {
-            links::show_alive(context, (probe.target, probe.nonce), probe.sent)
+            let target = Process {
+                id: probe.target,
+                nonce: probe.nonce,
+            };
+            links::show_alive(context, target, probe.sent)
         });
     }
 

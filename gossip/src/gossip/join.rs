@@ -295,7 +295,8 @@ impl Join {
         context: &mut Context,
         header: &Header,
         via: &str,
-        (part, parts): (u16, u16),
+        part: u16,
+        parts: u16,
     ) {
         let Some(seed) = self.seed(via) else {
             return;

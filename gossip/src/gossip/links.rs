@@ -7,7 +7,7 @@ use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use super::context::Context;
-use crate::id::NodeId;
+use crate::id::{NodeId, Process};
 use crate::timers::{LINK_PROVES_LIFE_FOR, SPARED_BY_LINKS_FOR};
 
 /// When the link of each peer last received data, by the nonce of the peer.
@@ -52,11 +52,8 @@ pub(super) fn trusted_until(context: &Context, id: NodeId) -> Option<Duration> {
 
 /// Whether a member that has not answered a probe is not suspected, because its link shows that it
 /// is alive.
-pub(super) fn show_alive(
-    context: &mut Context,
-    (id, nonce): (NodeId, u64),
-    probed_at: Duration,
-) -> bool {
+pub(super) fn show_alive(context: &mut Context, member: Process, probed_at: Duration) -> bool {
+    let Process { id, nonce } = member;
     let now = context.now;
     if trusted_until(context, id).is_some_and(|until| now < until) {
         return true;

@@ -10,7 +10,7 @@ use super::context::Context;
 use super::helpers::Helpers;
 use super::targets::Targets;
 use super::{links, suspicion};
-use crate::id::NodeId;
+use crate::id::{NodeId, Process};
 use crate::packet::{Body, Outcome};
 use crate::timers::MAX_ANSWER_DELAY;
 
@@ -69,6 +69,14 @@ impl Probe {
     }
 }
 
+/// A probe that has ended without a direct answer.
+#[derive(Debug)]
+struct Unanswered {
+    seq: u32,
+    target: NodeId,
+    sent: Duration,
+}
+
 /// This node's own probes.
 #[derive(Debug)]
 pub(super) struct Probes {
@@ -77,7 +85,7 @@ pub(super) struct Probes {
     waiting: BTreeMap<u32, Probe>,
     /// Probes that have ended without a direct answer. It may still arrive and show how late
     /// answers are.
-    unanswered: VecDeque<(u32, NodeId, Duration)>,
+    unanswered: VecDeque<Unanswered>,
 }
 
 impl Probes {
@@ -155,13 +163,15 @@ impl Probes {
     pub(super) fn helper_answered(
         &mut self,
         context: &mut Context,
-        (helper, seq): (NodeId, u32),
+        helper: NodeId,
+        seq: u32,
         outcome: Outcome,
     ) {
         let Some(probe) = self.waiting.get_mut(&seq) else {
             // A late helper is still the best one for the next probe.
             if outcome == Outcome::Ack
-                && let Some(&(_, target, _)) = self.unanswered.iter().find(|it| it.0 == seq)
+                && let Some(&Unanswered { target, .. }) =
+                    self.unanswered.iter().find(|it| it.seq == seq)
                 && context.helper_for(target).is_none()
             {
                 self.got_through(context, helper, target);
@@ -177,7 +187,7 @@ impl Probes {
         match outcome {
             Outcome::Ack => {
                 self.waiting.remove(&seq);
-                self.await_late_answer(context, (seq, target, sent));
+                self.await_late_answer(context, Unanswered { seq, target, sent });
                 self.got_through(context, helper, target);
                 context.health.better();
             }
@@ -307,9 +317,17 @@ impl Probes {
         probe.search(context);
         context.change_path(probe.target, |path| path.set_helper(None));
 
-        let member = (probe.target, probe.nonce);
+        let member = Process {
+            id: probe.target,
+            nonce: probe.nonce,
+        };
         context.stats.probes_failed += 1;
-        self.await_late_answer(context, (seq, probe.target, probe.sent));
+        let unanswered = Unanswered {
+            seq,
+            target: probe.target,
+            sent: probe.sent,
+        };
+        self.await_late_answer(context, unanswered);
         if links::show_alive(context, member, probe.sent) {
             context.stats.probes_spared += 1;
             return;
@@ -330,9 +348,8 @@ impl Probes {
         found.map(|(&seq, _)| seq).collect()
     }
 
-    fn await_late_answer(&mut self, context: &Context, probe: (u32, NodeId, Duration)) {
-        let old =
-            |it: &(u32, NodeId, Duration)| context.now.saturating_sub(it.2) > MAX_ANSWER_DELAY;
+    fn await_late_answer(&mut self, context: &Context, probe: Unanswered) {
+        let old = |it: &Unanswered| context.now.saturating_sub(it.sent) > MAX_ANSWER_DELAY;
         while self.unanswered.front().is_some_and(old)
             || self.unanswered.len() >= context.config.max_probes
         {
@@ -343,9 +360,9 @@ impl Probes {
 
     /// When an unanswered probe was sent. Removes it.
     fn unanswered_since(&mut self, target: NodeId, seq: u32) -> Option<Duration> {
-        let is_it = |it: &(u32, NodeId, Duration)| (it.0, it.1) == (seq, target);
+        let is_it = |it: &Unanswered| it.seq == seq && it.target == target;
         let index = self.unanswered.iter().position(is_it)?;
-        self.unanswered.remove(index).map(|(_, _, sent)| sent)
+        self.unanswered.remove(index).map(|it| it.sent)
     }
 }
 

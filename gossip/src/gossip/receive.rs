@@ -10,7 +10,7 @@ use super::address::NOBODY;
 use super::context::Context;
 use super::{Gossip, admission, name_conflict, suspicion, sync, unconfirmed};
 use crate::codec::{DecodeError, decode};
-use crate::id::NodeId;
+use crate::id::{NodeId, Process};
 use crate::member::{Claim, Member, State};
 use crate::output::Event;
 use crate::packet::{Body, Header, Outcome, PROTOCOL_VERSION, Packet, Verdict};
@@ -54,7 +54,7 @@ impl Gossip {
                 } else if let Some(reason) =
                     admission::objection(context, packet.version, &cluster, partitions)
                 {
-                    self.admission.refuse(context, header, (via, name), reason);
+                    self.admission.refuse(context, header, via, name, reason);
                 } else if header.from == context.id {
                     self.conflict.answer(context, header);
                 } else if self.leave.is_none() {
@@ -198,7 +198,7 @@ impl Gossip {
             Body::JoinAck {
                 via,
                 verdict: Verdict::Accept { part, parts },
-            } => self.join.accepted(context, header, &via, (part, parts)),
+            } => self.join.accepted(context, header, &via, part, parts),
             Body::Ping { seq, target, nonce } => {
                 if (target, nonce) == (context.id, context.nonce) {
                     let lag_ms = u32::try_from(self.lag.as_millis()).unwrap_or(u32::MAX);
@@ -221,11 +221,11 @@ impl Gossip {
                 nonce,
                 address,
             } => {
-                let target = (target, nonce);
+                let target = Process { id: target, nonce };
                 self.indirect.start(context, header, seq, target, &address);
             }
             Body::PingRes { seq, outcome } => {
-                self.probes.helper_answered(context, (from, seq), outcome);
+                self.probes.helper_answered(context, from, seq, outcome);
             }
             Body::SyncReq { buckets } => sync::answer(context, to, &buckets),
             Body::SyncRes { buckets } => sync::finish(context, to, &buckets, their_claims),

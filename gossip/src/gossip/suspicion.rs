@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use super::context::Context;
 use super::links::trusted_until;
-use crate::id::NodeId;
+use crate::id::{NodeId, Process};
 use crate::member::{MAX_ACCUSERS, Member, State};
 use crate::packet::{Body, Header};
 use crate::table::Entry;
@@ -56,11 +56,12 @@ impl Suspicion {
 /// probe. `refused_at` is when its address was found to refuse connections.
 pub(super) fn suspect(
     context: &mut Context,
-    (id, nonce): (NodeId, u64),
+    member: Process,
     accusers: BTreeSet<NodeId>,
     probed_at: Duration,
     refused_at: Option<Duration>,
 ) {
+    let Process { id, nonce } = member;
     let Some(entry) = context.table.get(id) else {
         return;
     };
@@ -186,7 +187,7 @@ impl Timeout {
         // cut off itself.
         let least = self.others.min(1);
         let others = self.others.saturating_sub(silent.count()).max(least);
-        let deadline = since + self.after((accusers.len(), others), context.lateness_of(id));
+        let deadline = since + self.after(accusers.len(), others, context.lateness_of(id));
         let deadline = match suspicion.refused_until {
             Some(until) => until.min(deadline),
             None => deadline + self.hold,
@@ -195,7 +196,7 @@ impl Timeout {
     }
 
     /// The length of a suspicion, by the number of accusers and of possible further ones.
-    fn after(&self, (accusers, others): (usize, usize), lateness: Duration) -> Duration {
+    fn after(&self, accusers: usize, others: usize, lateness: Duration) -> Duration {
         let came = accusers.saturating_sub(1).min(MAX_ACCUSERS - 1);
         if self.partitioned && came == 0 {
             return Duration::from_micros(self.longest);
@@ -244,11 +245,11 @@ mod tests {
             hold: Duration::ZERO,
         };
         let seconds = |partitioned, accusers| {
-            let time = timeout(partitioned).after((accusers, 1), Duration::ZERO);
+            let time = timeout(partitioned).after(accusers, 1, Duration::ZERO);
             time.as_secs()
         };
         assert_eq!((seconds(true, 1), seconds(true, 2)), (6, 1));
-        let few = timeout(true).after((1, 0), Duration::ZERO);
+        let few = timeout(true).after(1, 0, Duration::ZERO);
         assert_eq!(few.as_secs(), 6);
     }
 

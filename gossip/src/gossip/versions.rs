@@ -60,9 +60,9 @@ impl Gossip {
         let sender = self.incompatible.0.get(&header.nonce).copied();
         match (&packet.body, sender, listed) {
             (Body::Join { via, name, .. }, Some(theirs), _) => {
-                let names = (via.clone(), name.clone());
                 let reason = refusal(theirs, own);
-                self.admission.refuse(context, header, names, reason);
+                self.admission
+                    .refuse(context, header, via.clone(), name.clone(), reason);
             }
             (Body::JoinAck { via, .. }, Some(theirs), _)
             | (

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use zmesh_zmtp::frames::{FrameLimits, command_parts, put_command_body};
 
-pub use self::connect::{Security, connect, connect_as, connect_with};
+pub use self::connect::{Connected, Security, connect, connect_as, connect_with};
 use super::curve::cipher::Cipher;
 use super::curve::{CurveError, server};
 use super::greeting::{
@@ -155,7 +155,11 @@ impl Pending {
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
         policy: &Policy<'_>,
     ) -> Result<Self, HandshakeError> {
-        let (minor, answers_pings, mechanism) = greet_back(stream, policy).await?;
+        let ClientGreeting {
+            minor,
+            answers_pings,
+            mechanism,
+        } = greet_back(stream, policy).await?;
         let credentials = match mechanism {
             Mechanism::Null => null(read_command(stream).await?)?,
             Mechanism::Plain => plain(stream).await?,
@@ -280,12 +284,18 @@ pub async fn send_signature(stream: &mut (impl AsyncWrite + Unpin)) -> io::Resul
     stream.write_all(&greeting[..SIGNATURE_BYTES]).await
 }
 
-/// Answers a greeting with the same mechanism, if it is accepted. Returns the client's minor
-/// version, whether it answers a PING, and the mechanism.
+/// What a client's greeting says about it.
+struct ClientGreeting {
+    minor: u8,
+    answers_pings: bool,
+    mechanism: Mechanism,
+}
+
+/// Answers a greeting with the same mechanism, if it is accepted.
 async fn greet_back(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     policy: &Policy<'_>,
-) -> Result<(u8, bool, Mechanism), HandshakeError> {
+) -> Result<ClientGreeting, HandshakeError> {
     let open = greeting(Mechanism::Null);
     let mut bytes = [0; GREETING_BYTES];
     let (start, rest) = bytes.split_at_mut(SIGNATURE_BYTES);
@@ -325,7 +335,11 @@ async fn greet_back(
         let own = greeting(mechanism);
         stream.write_all(&own[SIGNATURE_BYTES..]).await?;
     }
-    Ok((minor, answers_pings(&bytes, minor), mechanism))
+    Ok(ClientGreeting {
+        minor,
+        answers_pings: answers_pings(&bytes, minor),
+        mechanism,
+    })
 }
 
 async fn read_greeting(

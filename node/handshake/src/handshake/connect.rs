@@ -31,6 +31,9 @@ impl From<Option<Keys>> for Security<'_> {
     }
 }
 
+/// The server, the cipher if the connection is encrypted, and the metadata of the server's socket.
+pub type Connected = (Remote, Option<Cipher>, Vec<u8>);
+
 /// Opens a connection as a socket of this type, encrypted if there are keys.
 pub async fn connect(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -47,14 +50,18 @@ pub async fn connect_with<'a>(
     own: &'static str,
     properties: &Properties<'_>,
     security: impl Into<Security<'a>>,
-) -> Result<(Remote, Option<Cipher>, Vec<u8>), HandshakeError> {
+) -> Result<Connected, HandshakeError> {
     let security = security.into();
     let own = with(metadata(own, None), properties);
     let key = match &security {
         Security::Curve(keys) => Some(keys.server),
         Security::Null | Security::Plain(_) => None,
     };
-    let (greeting, metadata, cipher) = open(stream, &own, security).await?;
+    let Opened {
+        greeting,
+        metadata,
+        cipher,
+    } = open(stream, &own, security).await?;
     let (minor, _) = check_greeting(&greeting)?;
     let remote = Remote {
         minor,
@@ -75,15 +82,24 @@ pub async fn connect_as(
     metadata: &[u8],
     keys: Option<Keys>,
 ) -> Result<(Vec<u8>, Option<Cipher>), HandshakeError> {
-    let (_, metadata, cipher) = open(stream, metadata, keys.into()).await?;
+    let Opened {
+        metadata, cipher, ..
+    } = open(stream, metadata, keys.into()).await?;
     Ok((metadata, cipher))
+}
+
+/// What the server has sent in a handshake, and the cipher if the connection is encrypted.
+struct Opened {
+    greeting: [u8; GREETING_BYTES],
+    metadata: Vec<u8>,
+    cipher: Option<Cipher>,
 }
 
 async fn open(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     metadata: &[u8],
     security: Security<'_>,
-) -> Result<([u8; GREETING_BYTES], Vec<u8>, Option<Cipher>), HandshakeError> {
+) -> Result<Opened, HandshakeError> {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     let (mechanism, mut likely) = match &security {
         Security::Null => (
@@ -112,7 +128,11 @@ async fn open(
                 .write_all(&command(&[name, metadata].concat()))
                 .await?;
             let credentials = null(read_command(stream).await?)?;
-            return Ok((greeting, credentials.metadata, None));
+            return Ok(Opened {
+                greeting,
+                metadata: credentials.metadata,
+                cipher: None,
+            });
         };
 
         let (greeted, hello) = client::hello(own, server)?;
@@ -125,7 +145,11 @@ async fn open(
 
         let ready = refusal(read_command(stream).await?)?;
         let metadata = client::ready(&mut cipher, &ready)?;
-        Ok((greeting, metadata, Some(cipher)))
+        Ok(Opened {
+            greeting,
+            metadata,
+            cipher: Some(cipher),
+        })
     };
 
     let opened = opened.await;
