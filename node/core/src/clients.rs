@@ -403,7 +403,7 @@ impl Clients {
             }
             Some(kind @ (ClientKind::Dealer | ClientKind::Req)) => {
                 let is_req = *kind == ClientKind::Req;
-                self.handle_commands(context, patterns, (client, is_req), messages);
+                self.handle_commands(context, patterns, client, is_req, messages);
             }
             // Pass these messages straight to `services`. Such clients send only requests or
             // replies, even if a payload looks like a command.

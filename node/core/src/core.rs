@@ -38,7 +38,7 @@ pub use crate::edges::{
     EdgeSettings, UPLINK_ELECTION, UPLINK_LIMITS, UPLINK_PING, UPLINK_PINGS, UPLINK_RESUMABLE,
     UplinkStatus,
 };
-pub use crate::endpoints::Endpoints;
+pub use crate::endpoints::{Endpoints, MayPublish};
 use crate::memory::Budgets;
 use crate::mesh::{ClientId, Coverage, Instance, Mesh, Time};
 use crate::patterns::Patterns;
@@ -49,7 +49,7 @@ use crate::queues::{Bulk, BulkStep, Operated, Operation, Queues};
 use crate::rules::MeshRules;
 use crate::services::Services;
 pub use crate::storage::backup::{Added, BackupPage};
-pub use crate::storage::{Batch, START_WAIT};
+pub use crate::storage::{Batch, FlagChange, START_WAIT};
 pub use crate::tunnels::{TunnelStatus, Tunnels};
 use crate::values::LastValues;
 use crate::values::deleting::Deletions;

@@ -222,9 +222,24 @@ pub(crate) struct SeenRow {
     pub(crate) ancestry: Ancestry,
 }
 
-/// The sort key of a topic's message: its stamp, its origin, and the sequence number that the
-/// origin gave it.
-pub(crate) type Rank = (Stamp, u64, MessageSeq);
+/// The changes that wait to be written to the disk, the least urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WriteUrgency {
+    Nothing,
+    /// Nothing waits for the write.
+    Lazy,
+    /// Something, such as an ack, waits for the write.
+    Urgent,
+}
+
+/// The sort key of a topic's message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Rank {
+    pub(crate) stamp: Stamp,
+    pub(crate) origin: u64,
+    /// The sequence number that the origin gave the message.
+    pub(crate) number: MessageSeq,
+}
 
 /// The stored last values of one topic, with a row for each. A topic that has no values left is
 /// stored as one row without a message.

@@ -9,6 +9,10 @@ use crate::mesh::{Mesh, Time};
 use crate::patterns::context::Context;
 use crate::pubsub::Router;
 
+/// Whether this node may publish the messages of a failover address. After this node was paused,
+/// it is `None` until the node knows whether another node has taken over the address.
+pub type MayPublish = Option<bool>;
+
 /// The interface through which the driver's endpoints coordinate with other nodes.
 pub struct Endpoints<'a> {
     router: &'a mut Router,
@@ -51,9 +55,7 @@ impl<'a> Endpoints<'a> {
     }
 
     /// Whether this node may publish the messages that it receives from the failover `address`.
-    /// After this node was paused, returns `None` until it knows whether another node has taken
-    /// over the address.
-    pub fn may_publish(&mut self, address: &str) -> Option<bool> {
+    pub fn may_publish(&mut self, address: &str) -> MayPublish {
         self.candidacies
             .may_publish(self.router, self.mesh, address, self.now)
     }

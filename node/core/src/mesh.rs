@@ -106,14 +106,21 @@ pub struct Mesh {
     incomplete_since: Option<Time>,
     /// Followers and watchers wait for absent members, although gets no longer do.
     is_in_doubt: bool,
-    /// For the latest process whose data counts as lost: a time, and how long it was away then.
-    loss: Option<(Time, Time)>,
+    /// The latest process whose data counts as lost.
+    loss: Option<NotedLoss>,
     has_own_disk: bool,
     is_disk_lost: bool,
     knows_disks: bool,
     needs_replica: bool,
     is_leaving: bool,
     is_changed: bool,
+}
+
+/// When this node noted that a process's data is lost, and for how long that process was away then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NotedLoss {
+    pub(crate) at: Time,
+    pub(crate) age: Time,
 }
 
 impl Mesh {
@@ -451,17 +458,17 @@ impl Mesh {
         self.incomplete_since
     }
 
-    /// When this node noted the latest loss of data, and for how long its process was away then.
-    pub(crate) fn loss(&self) -> Option<(Time, Time)> {
+    /// The latest loss of data that this node has noted.
+    pub(crate) fn loss(&self) -> Option<NotedLoss> {
         self.loss
     }
 
     /// Notes that the mesh continues without the data of a process that has been away for `age`.
     fn note_loss(&mut self, age: Time, now: Time) {
         // A joining node has not heard yet which data of absent processes has other copies.
-        let is_later = |(at, earlier)| age < earlier + now.saturating_sub(at);
+        let is_later = |earlier: NotedLoss| age < earlier.age + now.saturating_sub(earlier.at);
         if self.loss.is_none_or(is_later) && self.is_in_ring() {
-            self.loss = Some((now, age));
+            self.loss = Some(NotedLoss { at: now, age });
             self.is_changed = true;
         }
     }

@@ -5,6 +5,7 @@ pub(crate) mod context;
 
 use std::rc::Rc;
 
+use crate::disk::WriteUrgency;
 use crate::mesh::{Instance, Time};
 use crate::output::Output;
 use crate::patterns::context::Context;
@@ -40,7 +41,16 @@ pub struct Turn {
     requests: usize,
     tasks: usize,
     values: usize,
-    pub(crate) has_tunnels_first: Option<bool>,
+    pub(crate) tunnels: TunnelOrder,
+}
+
+/// Whether the messages of tunnels go before those of the patterns in one write to a link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum TunnelOrder {
+    #[default]
+    Undecided,
+    First,
+    Last,
 }
 
 /// Publish/subscribe, services, queues and last values. Each of these patterns is a state machine
@@ -204,9 +214,8 @@ impl Patterns {
             && self.values.may_answer_barrier(peer)
     }
 
-    /// Whether queues or last values have changes to write to the disk. `None` if they have none,
-    /// and `Some(true)` if anything, such as an ack, waits for the write.
-    pub(crate) fn unsynced(&self) -> Option<bool> {
+    /// How urgently queues or last values must write changes to the disk.
+    pub(crate) fn unsynced(&self) -> WriteUrgency {
         self.queues.unsynced().max(self.values.unsynced())
     }
 

@@ -41,6 +41,13 @@ use crate::wire::{BadMessage, Carried, SessionEpoch, SessionSeq};
 /// Index of a node in the peer table; 0 is this node itself.
 pub(crate) type Slot = u32;
 
+/// The epochs (session numbers) of the two sessions between this node and a peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Epochs {
+    outgoing: SessionEpoch,
+    incoming: SessionEpoch,
+}
+
 /// The table of all peers, with the sessions to and from each. The core owns it.
 ///
 /// Invariant: a process has at most one entry. Each session that this node begins has a higher
@@ -286,11 +293,13 @@ impl Sessions {
         self.members().map(Peer::instance)
     }
 
-    /// The epochs (session numbers) of the sessions to and from a peer, in this order. `None` if
-    /// the peer is not a member.
-    pub(crate) fn epochs_of(&self, instance: Instance) -> Option<(SessionEpoch, SessionEpoch)> {
+    /// The epochs of the sessions to and from a peer. `None` if the peer is not a member.
+    pub(crate) fn epochs_of(&self, instance: Instance) -> Option<Epochs> {
         let member = self.by_instance(instance).filter(|it| it.is_member())?;
-        Some((member.epoch(), self.accepted_from(instance).0))
+        Some(Epochs {
+            outgoing: member.epoch(),
+            incoming: self.accepted_from(instance).0,
+        })
     }
 
     /// Whether a peer has yet to ack any message.

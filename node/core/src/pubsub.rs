@@ -56,7 +56,8 @@ pub(crate) use self::publish::origin::{Guarded, Storing};
 pub(crate) use self::publish::owner::for_each_message;
 pub use self::publish::topics::TopicStats;
 pub(crate) use self::publish::trace::NOBODY;
-pub use self::router::{Explained, Left, Router};
+pub(crate) use self::router::FlushProgress;
+pub use self::router::{Explained, Left, Router, Subscribed};
 pub use self::stats::{ClientStats, DropReason, DropStage, LaneStats, PeerStats, Stats};
 pub(crate) use self::subscribers::gates::MAX_SOURCES;
 pub use self::subscribers::matcher::LAST_CLIENT;
@@ -64,3 +65,6 @@ pub use self::subscribers::queue::Segment;
 pub use self::system::plain;
 pub(crate) use self::system::{Mark, marked, subject};
 pub use self::timers::READ_TICK;
+
+/// A message in two parts: its topic, and the frames after the topic with their ZMTP headers.
+pub type MessageParts<'a> = (&'a [u8], &'a [u8]);

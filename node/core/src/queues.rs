@@ -60,13 +60,14 @@ pub use self::limits::Limits;
 pub use self::operations::{
     Bulk, BulkAction, BulkStep, Operated, Operation, RunningTask, WaitingTask,
 };
+pub(crate) use self::outboxes::{LongestWait, OutboxEntry, QueueSize};
 pub(crate) use self::owner::Cursor;
 use self::owner::QueueOwner;
 pub use self::owner::{BlockedTopic, FailingTask, LongestJob};
 use self::pusher::Pushes;
 pub(crate) use self::pusher::{AckedPush, LastTasks};
 use self::replica::Replicas;
-pub use self::stats::{Counts, DeadTask, FailingTasks, QueueStats, Stats};
+pub use self::stats::{Counts, DeadTask, FailingTasks, QueueStats, Stats, WorkerLoad};
 use self::timers::{EXPIRY_EVERY, SHORT_TASK_TIME};
 use self::worker::Workers;
 use crate::memory::Budgets;

@@ -58,7 +58,7 @@ use self::gets::Gets;
 use self::majordomo::Majordomo;
 use self::pools::Pools;
 use self::reads::Reads;
-pub use self::stats::{ServiceStats, Stats, Step, WaitingRequest, WorkerStats};
+pub use self::stats::{ServiceStats, Stats, Step, TracedStep, WaitingRequest, WorkerStats};
 pub(crate) use self::verbs::NO_PROXY;
 use self::verbs::Sender;
 use self::workers::Workers;

@@ -16,7 +16,7 @@ mod writer;
 
 use std::collections::BTreeMap;
 
-pub use self::batch::Batch;
+pub use self::batch::{Batch, FlagChange};
 use self::clock::MeshTime;
 use self::horizon::Horizon;
 pub use self::timers::START_WAIT;

@@ -47,7 +47,8 @@ impl Base {
         self.disk.note_rules(&self.rules, self.context.now);
         let context = &mut self.context;
         context.protection.handle_rules(
-            (&self.patterns.router, &mut self.patterns.values),
+            &self.patterns.router,
+            &mut self.patterns.values,
             &context.mesh,
             self.rules.changes(),
             || self.rules.protected(),

@@ -7,17 +7,28 @@ use crate::mesh::ClientId;
 use crate::names::groups;
 use crate::output::PublishError;
 
-/// Confirms to a client that it has joined the group `name`, and that all nodes know this. Unless
-/// `is_new` is `None`, the answer also says whether the group has existed before.
+/// What a client that joins a group is told about whether the group has existed before.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Continuity {
+    Unasked,
+    New,
+    Continued,
+}
+
+/// Confirms to a client that it has joined the group `name`, and that all nodes know this.
 pub(crate) fn notify_joined(
     replies: &mut Replies,
     client: ClientId,
     name: &[u8],
-    is_new: Option<bool>,
+    continuity: Continuity,
 ) {
     if let Some((group, prefix)) = groups::parts(name) {
         let mut frames = vec![b"$zmesh.subscribed", prefix, group];
-        frames.extend(is_new.map(|it| if it { &b"new"[..] } else { b"continued" }));
+        match continuity {
+            Continuity::Unasked => {}
+            Continuity::New => frames.push(b"new"),
+            Continuity::Continued => frames.push(b"continued"),
+        }
         replies.send(client, &Address::NONE, &frames);
     }
 }

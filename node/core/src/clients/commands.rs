@@ -20,7 +20,8 @@ impl Clients {
         &mut self,
         context: &mut Context,
         patterns: &mut Patterns,
-        (client, is_req): (ClientId, bool),
+        client: ClientId,
+        is_req: bool,
         messages: &ClientMessages<'_>,
     ) {
         let identity = messages.identity;
@@ -43,7 +44,7 @@ impl Clients {
                     pushes.push(push);
                 }
                 Some(Accepted::Cancel(id, it)) => {
-                    queues.handle_cancel((client, id), it.queue, it.task, now);
+                    queues.handle_cancel(client, id, it.queue, it.task, now);
                 }
                 None => {}
             }

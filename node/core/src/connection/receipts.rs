@@ -30,9 +30,7 @@ pub(super) struct Receipts {
     is_wanted: bool,
     /// How many segments were written.
     written: u64,
-    /// The number of each segment without an ack, the position of its end in the sent bytes, and
-    /// when it was written.
-    unacked: VecDeque<(u64, u64, Time)>,
+    unacked: VecDeque<Unacked>,
     /// The last segment before a PING.
     asked: u64,
     /// The sent bytes at that time.
@@ -46,12 +44,25 @@ pub(super) struct Receipts {
     ahead: Option<u64>,
 }
 
+/// A segment that was written and has no ack yet.
+#[derive(Debug)]
+struct Unacked {
+    number: u64,
+    /// The position of its end in the sent bytes.
+    end: u64,
+    written_at: Time,
+}
+
 impl Receipts {
     /// Another segment was written, with this many bytes sent so far.
     pub(super) fn push(&mut self, sent: u64, now: Time) {
         self.written += 1;
         if self.is_wanted {
-            self.unacked.push_back((self.written, sent, now));
+            self.unacked.push_back(Unacked {
+                number: self.written,
+                end: sent,
+                written_at: now,
+            });
             if sent > self.last_write.1 {
                 self.last_write = (self.last_write.1, sent);
             }
@@ -69,7 +80,7 @@ impl Receipts {
 
     /// The sent bytes that precede the end of the first unacked segment, if there is one.
     pub(super) fn acked_bytes(&self) -> Option<u64> {
-        self.unacked.front().map(|it| it.1.saturating_sub(1))
+        self.unacked.front().map(|it| it.end.saturating_sub(1))
     }
 
     /// Returns the number of the last segment that was acked, if there are new ones.
@@ -80,19 +91,19 @@ impl Receipts {
         } else {
             acks.bytes.saturating_sub(self.ahead?)
         };
-        self.take_while(|(_, end, _)| *end <= acked)
+        self.take_while(|it| it.end <= acked)
     }
 
     /// Like [`Receipts::take_acked`], without the help of the system or the client. Windows accepts
     /// a write of any size while its buffer has room.
     fn take_estimated(&mut self, now: Time) -> Option<u64> {
         let acked = self.last_write.0.saturating_sub(2 * BUFFER_BYTES as u64);
-        self.take_while(|(_, end, at)| *end <= acked || at.saturating_add(ACKED_AFTER) <= now)
+        self.take_while(|it| it.end <= acked || it.written_at.saturating_add(ACKED_AFTER) <= now)
     }
 
-    fn take_while(&mut self, is_acked: impl Fn(&(u64, u64, Time)) -> bool) -> Option<u64> {
+    fn take_while(&mut self, is_acked: impl Fn(&Unacked) -> bool) -> Option<u64> {
         let count = self.unacked.partition_point(is_acked);
-        self.unacked.drain(..count).next_back().map(|it| it.0)
+        self.unacked.drain(..count).next_back().map(|it| it.number)
     }
 
     /// The client has a name: its acks are wanted from now on.
@@ -112,7 +123,7 @@ impl Receipts {
     /// The client has answered the PING after this segment.
     pub(super) fn handle_pong(&mut self, context: &mut Context, number: u64) {
         self.has_answered = true;
-        if let Some(number) = self.take_while(|it| it.0 <= number) {
+        if let Some(number) = self.take_while(|it| it.number <= number) {
             context.tell_core(Input::ClientAcked(context.client.id, number));
         }
     }

@@ -37,6 +37,15 @@ struct Numbers {
     used_at: Time,
 }
 
+/// A range of the sequence numbers of one origin.
+#[derive(Debug)]
+pub(crate) struct OriginRange {
+    pub(crate) origin: Instance,
+    pub(crate) numbers: RangeInclusive<u64>,
+    /// The timestamp by which the origin's ids expire.
+    pub(crate) used_at: Time,
+}
+
 impl Ids {
     /// Adds a range of an origin's sequence numbers. Raises the origin's timestamp, by which its
     /// ids expire, to at least `at`. Returns whether any number was not in the set yet.
@@ -71,20 +80,20 @@ impl Ids {
         ranges.is_ok_and(|it| it.overlap(number, number).is_some())
     }
 
-    /// All ranges of sequence numbers, sorted by origin and number. Each comes with its origin, and
-    /// the timestamp by which that origin's ids expire.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Instance, RangeInclusive<u64>, Time)> {
+    /// All ranges of sequence numbers, sorted by origin and number.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = OriginRange> {
         self.origins.iter().flat_map(|of_origin| {
             let ranges = of_origin.ranges.iter();
-            ranges.map(|(first, last)| (of_origin.origin, first..=last, of_origin.used_at))
+            ranges.map(|(first, last)| OriginRange {
+                origin: of_origin.origin,
+                numbers: first..=last,
+                used_at: of_origin.used_at,
+            })
         })
     }
 
     /// Like [`Self::iter`], but skips the ranges that end before this id.
-    pub(crate) fn from(
-        &self,
-        (origin, number): Id,
-    ) -> impl Iterator<Item = (Instance, RangeInclusive<u64>, Time)> {
+    pub(crate) fn from(&self, (origin, number): Id) -> impl Iterator<Item = OriginRange> {
         let (Ok(index) | Err(index)) = self.find(origin);
         self.origins[index..].iter().flat_map(move |of_origin| {
             let ranges = of_origin.ranges.from(if of_origin.origin == origin {
@@ -92,7 +101,11 @@ impl Ids {
             } else {
                 0
             });
-            ranges.map(|(first, last)| (of_origin.origin, first..=last, of_origin.used_at))
+            ranges.map(|(first, last)| OriginRange {
+                origin: of_origin.origin,
+                numbers: first..=last,
+                used_at: of_origin.used_at,
+            })
         })
     }
 
@@ -174,7 +187,11 @@ mod tests {
                 assert_eq!(ids.contains((origin, first)), model.contains(&first));
                 model.extend(new.clone());
                 assert_eq!(ids.insert(origin, new, Time::ZERO), model.len() > count);
-                assert!(ids.iter().flat_map(|it| it.1).eq(model.iter().copied()));
+                assert!(
+                    ids.iter()
+                        .flat_map(|it| it.numbers)
+                        .eq(model.iter().copied())
+                );
                 let is_first = |it: &&u64| **it == 0 || !model.contains(&(**it - 1));
                 assert_eq!(ids.ranges, model.iter().filter(is_first).count());
             }

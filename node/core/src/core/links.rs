@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use super::{Core, Turn};
 use crate::mesh::{Coverage, Instance, LinkEvent, Side, Time};
+use crate::patterns::TunnelOrder;
 use crate::peers::{Arrival, Sessions};
 use crate::wire::mesh::Message;
 use crate::wire::{BadMessage, Carried, values};
@@ -88,9 +89,14 @@ impl Core {
             return self.base.context.number(peer, next);
         }
 
-        let is_first = *turn
-            .has_tunnels_first
-            .get_or_insert_with(|| self.tunnels.begin_turn(peer));
+        if turn.tunnels == TunnelOrder::Undecided {
+            turn.tunnels = match self.tunnels.begin_turn(peer) {
+                true => TunnelOrder::First,
+                false => TunnelOrder::Last,
+            };
+        }
+
+        let is_first = turn.tunnels == TunnelOrder::First;
         let first = is_first.then(|| self.next_of_tunnels(peer)).flatten();
         let next = first
             .or_else(|| {

@@ -2,7 +2,7 @@
 //! regularly for groups whose subscribers are away.
 
 use super::{Core, Segment};
-use crate::clients::answers::notify_joined;
+use crate::clients::answers::{Continuity, notify_joined};
 use crate::mesh::ClientId;
 use crate::patterns::Patterns;
 use crate::pubsub::SubscribeError;
@@ -47,8 +47,12 @@ impl Core {
     }
 
     pub(super) fn confirm_join(&mut self, client: ClientId, name: &[u8], is_new: bool) {
-        let is_new = self.base.clients.wants_continuity(client).then_some(is_new);
-        notify_joined(self.base.clients.replies_mut(), client, name, is_new);
+        let continuity = match self.base.clients.wants_continuity(client) {
+            false => Continuity::Unasked,
+            true if is_new => Continuity::New,
+            true => Continuity::Continued,
+        };
+        notify_joined(self.base.clients.replies_mut(), client, name, continuity);
     }
 
     pub(super) fn report_gap(&mut self, client: ClientId, name: &[u8]) {

@@ -176,8 +176,8 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
     }
 }
 
-fn numbers((stamp, origin, number): Rank) -> Vec<u64> {
-    vec![stamp.get(), origin, number.get()]
+fn numbers(rank: Rank) -> Vec<u64> {
+    vec![rank.stamp.get(), rank.origin, rank.number.get()]
 }
 
 fn take_name<'a>(key: &mut &'a [u8]) -> Result<&'a [u8], FormatError> {
@@ -252,11 +252,11 @@ impl Rows {
             }
             ENTRY => {
                 let name = take_name(&mut key)?;
-                let rank = (
-                    Stamp::new(key.try_get_u64()?),
-                    key.try_get_u64()?,
-                    MessageSeq::new(key.try_get_u64()?),
-                );
+                let rank = Rank {
+                    stamp: Stamp::new(key.try_get_u64()?),
+                    origin: key.try_get_u64()?,
+                    number: MessageSeq::new(key.try_get_u64()?),
+                };
                 let partition = PartitionId::of_topic(name);
                 let topics = &mut self.partitions.entry(partition).or_default().topics;
                 let topic = topics.entry(Bytes::copy_from_slice(name)).or_default();

@@ -21,7 +21,7 @@ impl ReadKeys {
     /// Removes the keys that an earlier row had.
     pub(super) fn remove_repeats(&mut self, row: &mut RecentIds) {
         row.values
-            .retain(|it| self.is_new((it.key, it.rank.0.get(), it.rank.1)));
+            .retain(|it| self.is_new((it.key, it.rank.stamp.get(), it.rank.origin)));
         row.values.shrink_to_fit();
         for (queue, ids) in &mut row.queues {
             ids.retain(|it| self.is_new((&*queue, it.key, &it.tasks, it.at / SAME_TIME_MS)));
@@ -46,6 +46,7 @@ impl Eq for ReadKeys {}
 mod tests {
     use super::super::{KeyRow, MessageIdRow, Rows, Write};
     use super::*;
+    use crate::disk::Rank;
     use crate::wire::{MessageSeq, PartitionId, Stamp};
 
     /// The keys from 0 to `count` of a value and of a task, as they are written at `at`.
@@ -53,7 +54,11 @@ mod tests {
         let value = |key: u64| KeyRow {
             partition: PartitionId::of_topic(b"t"),
             key: key.into(),
-            rank: (Stamp::new(key), 1, MessageSeq::new(key)),
+            rank: Rank {
+                stamp: Stamp::new(key),
+                origin: 1,
+                number: MessageSeq::new(key),
+            },
             at,
             follows: Stamp::ZERO,
         };

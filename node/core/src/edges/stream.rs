@@ -42,9 +42,8 @@ const MIN_PACKED_BYTES: usize = 200;
 pub(super) struct Stream {
     lanes: Lanes,
     unsent: BytesMut,
-    /// The sent pieces of the byte stream that are not acked yet, each with its byte offset and the
-    /// time at which it was last sent.
-    unacked: VecDeque<(u64, Bytes, Time)>,
+    /// The sent pieces of the byte stream that are not acked yet.
+    unacked: VecDeque<SentPiece>,
     /// How many pieces at the front of `unacked` were sent on the current connection. The others
     /// have yet to be resent.
     in_flight: usize,
@@ -62,6 +61,20 @@ pub(super) struct Stream {
     /// The version of the uplink protocol that both ends speak. `None` means version 1.
     version: Option<u16>,
     is_moving: bool,
+}
+
+/// A piece of the byte stream, with the time at which it was last sent.
+#[derive(Debug)]
+struct SentPiece {
+    offset: u64,
+    bytes: Bytes,
+    sent_at: Time,
+}
+
+impl SentPiece {
+    fn end(&self) -> u64 {
+        self.offset + self.bytes.len() as u64
+    }
 }
 
 impl Stream {
@@ -190,21 +203,28 @@ impl Stream {
         let has_more = !self.unsent.is_empty() || !self.has_empty_lanes();
         if self.in_flight == self.unacked.len() && is_open && has_more {
             invariant("the unacked pieces reach up to the next offset", || {
-                let end = self.unacked.back().map(|it| it.0 + it.1.len() as u64);
+                let end = self.unacked.back().map(SentPiece::end);
                 end.unwrap_or(self.acked) == self.sent
             });
             let piece = self.piece();
             self.lanes.fill(&mut self.unsent, piece);
             let length = self.unsent.len().min(piece);
-            self.unacked
-                .push_back((self.sent, split(&mut self.unsent, length), now));
+            self.unacked.push_back(SentPiece {
+                offset: self.sent,
+                bytes: split(&mut self.unsent, length),
+                sent_at: now,
+            });
             self.sent += length as u64;
         }
 
         let compresses = compresses.unwrap_or_else(|| self.is_slow());
-        let (offset, bytes, at) = self.unacked.get_mut(self.in_flight)?;
+        let SentPiece {
+            offset,
+            bytes,
+            sent_at,
+        } = self.unacked.get_mut(self.in_flight)?;
         self.in_flight += 1;
-        *at = now;
+        *sent_at = now;
 
         let packed = (compresses && bytes.len() >= MIN_PACKED_BYTES)
             .then(|| lz4_flex::block::compress(bytes));
@@ -257,14 +277,11 @@ impl Stream {
 
         let is_used = 2 * self.backlog() >= self.window;
         self.acked = self.acked.max(offset);
-        while self
-            .unacked
-            .front()
-            .is_some_and(|it| it.0 + it.1.len() as u64 <= offset)
-            && let Some((_, bytes, at)) = self.unacked.pop_front()
+        while self.unacked.front().is_some_and(|it| it.end() <= offset)
+            && let Some(SentPiece { bytes, sent_at, .. }) = self.unacked.pop_front()
         {
             self.in_flight = self.in_flight.saturating_sub(1);
-            self.delay = now.saturating_sub(at);
+            self.delay = now.saturating_sub(sent_at);
             let fastest = self.fastest.map_or(self.delay, |it| it.min(self.delay));
             self.fastest = Some(fastest);
             if self.delay > fastest + MAX_QUEUEING_DELAY {

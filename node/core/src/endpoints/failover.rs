@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zmesh_partition::Partition;
 
+use super::MayPublish;
 use super::timers::{CANDIDATE_SETTLED_AFTER, CONNECT_TURN, REPLACED_AFTER_PAUSE};
 use crate::mesh::{Instance, Mesh, Pause, Time, mix};
 use crate::pubsub::Router;
@@ -83,7 +84,7 @@ impl Candidacies {
         mesh: &Mesh,
         address: &str,
         now: Time,
-    ) -> Option<bool> {
+    ) -> MayPublish {
         let Some(candidacy) = self.0.get_mut(address) else {
             return Some(false);
         };

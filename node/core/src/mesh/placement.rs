@@ -12,6 +12,16 @@ use super::ids::Instance;
 use super::mix::mix;
 use super::topology::{Ring, Topology};
 
+/// Where this node is, and where its replicas go.
+#[derive(Debug)]
+pub(super) struct Placement {
+    pub(super) site: Site,
+    /// How near to this node new replicas may be placed.
+    pub(super) reach: Distance,
+    /// Whether this node stores no data because its weight is 0.
+    pub(super) is_empty: bool,
+}
+
 impl Mesh {
     /// The peer that should store the replica of a partition: preferably in another zone, else on
     /// another host. If no peer is reachable, it is an unreachable one, so that acks wait for their
@@ -28,10 +38,7 @@ impl Mesh {
         in_ring.or(self.sites.staying)
     }
 
-    /// Returns this node's zone and host, how near to this node new replicas may be placed (same
-    /// host, other host or other zone), and whether this node stores no data because its weight is
-    /// 0.
-    pub(super) fn placement(&self) -> (Site, Distance, bool) {
+    pub(super) fn placement(&self) -> Placement {
         let is_usable = |it: &Instance| self.is_reachable(*it) && !self.sites.has_failed(*it);
         let usable = self.ring.members().filter(is_usable);
         let distance = usable
@@ -39,11 +46,11 @@ impl Mesh {
             .max();
         let is_empty =
             self.own_standby() == Some(Standby::Weightless) && self.ring.members().nth(1).is_some();
-        (
-            self.sites.own.clone(),
-            distance.unwrap_or_default(),
+        Placement {
+            site: self.sites.own.clone(),
+            reach: distance.unwrap_or_default(),
             is_empty,
-        )
+        }
     }
 
     /// Whether the peer `node` has given up its partitions because it has failed and recovered

@@ -10,9 +10,16 @@ use crate::mesh::mix;
 /// The greatest length of the id of a request or task as text, with two numbers behind it.
 const MAX_BYTES: usize = 46 + 2 * 11;
 
-/// The parts of the id of a request or task: the id of a node's process, a number that this process
-/// has assigned, and the suffix for a redelivery or retry, which is 0 in the first attempt.
-pub(crate) type Fields = (u64, u64, u8);
+/// The parts of the id of a request or task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Fields {
+    /// The id of a node's process.
+    pub(crate) node: u64,
+    /// A number that this process has assigned.
+    pub(crate) number: u64,
+    /// The suffix for a redelivery or retry, which is 0 in the first attempt.
+    pub(crate) attempt: u8,
+}
 
 /// The id of a request or task as text. Each request needs one, and `format!` takes several times
 /// as long.
@@ -23,7 +30,12 @@ pub(crate) struct Text {
 }
 
 impl Text {
-    pub(crate) fn of((node, number, attempt): Fields) -> Self {
+    pub(crate) fn of(fields: Fields) -> Self {
+        let Fields {
+            node,
+            number,
+            attempt,
+        } = fields;
         let bytes = [0; MAX_BYTES];
         let start = MAX_BYTES;
         let mut text = Self { bytes, start };
@@ -93,7 +105,12 @@ pub(crate) fn parse(text: &[u8]) -> Option<Fields> {
         None => (0, rest),
     };
     let intact = checksum == u64::from(check(node, number)) && rest.is_empty();
-    intact.then_some((node, number, attempt.try_into().ok()?))
+    let attempt = attempt.try_into().ok()?;
+    intact.then_some(Fields {
+        node,
+        number,
+        attempt,
+    })
 }
 
 /// The number at the start of `text`, and the rest of the text.
@@ -126,16 +143,28 @@ fn check(node: u64, number: u64) -> u16 {
 mod tests {
     use super::*;
 
+    fn fields(node: u64, number: u64, attempt: u8) -> Fields {
+        Fields {
+            node,
+            number,
+            attempt,
+        }
+    }
+
     #[test]
     fn a_formatted_id_is_parsed_and_an_altered_one_is_not() {
-        for parts in [(1, 1, 0), (u64::MAX, u64::MAX, 255), (0x5be1_c07a, 17, 2)] {
+        for parts in [
+            fields(1, 1, 0),
+            fields(u64::MAX, u64::MAX, 255),
+            fields(0x5be1_c07a, 17, 2),
+        ] {
             let text = show(parts);
             assert_eq!(parse(text.as_bytes()), Some(parts), "{text}");
             assert!(is_like(text.as_bytes()));
             let longer = format!("{text}-1");
             assert_eq!(parse(longer.as_bytes()), None);
         }
-        let right = show((0x5be1_c07a_3f4d_9e21, 17, 0));
+        let right = show(fields(0x5be1_c07a_3f4d_9e21, 17, 0));
         let others = (0..100_u64).filter(|number| {
             let text = right.replacen("-17-", &format!("-{number}-"), 1);
             parse(text.as_bytes()).is_some()
@@ -150,8 +179,8 @@ mod tests {
     fn ids_have_the_text_that_earlier_releases_expect() {
         for number in (0..64).map(|it| u64::MAX >> it).chain(0..100) {
             let plain = format!("{number:016x}-{number}-{:04x}", check(number, number));
-            assert_eq!(show((number, number, 0)), plain);
-            assert_eq!(show((number, number, 10)), format!("{plain}.10"));
+            assert_eq!(show(fields(number, number, 0)), plain);
+            assert_eq!(show(fields(number, number, 10)), format!("{plain}.10"));
             for end in [".", ".256", ".1.1", ".18446744073709551617"] {
                 assert_eq!(parse(format!("{plain}{end}").as_bytes()), None);
             }

@@ -17,7 +17,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub use self::explain::Explained;
-pub use self::queries::Left;
+pub(crate) use self::moves::FlushProgress;
+pub use self::queries::{Left, Subscribed};
 use super::catch_up::{catching_up, refresh, snapshots};
 use super::context::Context;
 use super::interest::subscriptions::Subscriptions;

@@ -103,7 +103,8 @@ impl Queues {
     /// `Inner::Cancelled` with the same `id`.
     pub(crate) fn handle_cancel(
         &mut self,
-        (client, id): (ClientId, PushId),
+        client: ClientId,
+        id: PushId,
         queue: Bytes,
         task: TaskId,
         now: Time,
@@ -114,7 +115,7 @@ impl Queues {
             let refusal = Inner::Cancelled(client, id, Err(InquiryError::Leaving));
             return context.outputs.push_back(Output::Inner(refusal));
         }
-        (self.inquiries).add(context, (client, id), queue, Inquiry::Cancel(task));
+        (self.inquiries).add(context, client, id, queue, Inquiry::Cancel(task));
         self.dispatch_local();
     }
 

@@ -399,10 +399,16 @@ impl Context {
     }
 
     /// Parks tasks that this node has handed off to another node. They then stay on this node's
-    /// disk, although they are about to be removed from `from`, the queue's copy in memory.
-    pub(super) fn park(&mut self, queue: &Bytes, from: (&Store, &Deduplication), tasks: &[TaskId]) {
+    /// disk, although they are about to be removed from `store`, the queue's copy in memory.
+    pub(super) fn park(
+        &mut self,
+        queue: &Bytes,
+        store: &Store,
+        ids: &Deduplication,
+        tasks: &[TaskId],
+    ) {
         if !tasks.is_empty() {
-            self.parked.add(queue, from, tasks, self.now);
+            self.parked.add(queue, store, ids, tasks, self.now);
             self.start_ticking();
         }
     }
@@ -438,7 +444,7 @@ impl Context {
         if let Change::HandedOff(tasks) = change
             && self.parked.is_needed(&self.mesh)
         {
-            self.park(queue, (&copy.store, &copy.deduplication), tasks);
+            self.park(queue, &copy.store, &copy.deduplication, tasks);
         }
         if let Some(journal) = &mut self.journal {
             journal.note(queue, change, &copy.store, self.now);

@@ -23,7 +23,7 @@ use super::Queues;
 use super::owner::QueueOwner;
 use super::replica::Replicas;
 use crate::copies::Amount;
-use crate::disk::{Clocks, MessageIdRow, QueueRows, RecentIds, Rows};
+use crate::disk::{Clocks, MessageIdRow, QueueRows, RecentIds, Rows, WriteUrgency};
 use crate::mesh::Time;
 
 impl Queues {
@@ -33,10 +33,10 @@ impl Queues {
         self.context.journal = Some(Box::default());
     }
 
-    /// `None` if the queues have nothing to write to the disk. Otherwise, whether the write is
-    /// urgent, for example because an ack waits for it.
-    pub(crate) fn unsynced(&self) -> Option<bool> {
-        self.context.journal.as_ref()?.unsynced()
+    /// How urgently the queues must write changes to the disk.
+    pub(crate) fn unsynced(&self) -> WriteUrgency {
+        let journal = self.context.journal.as_deref();
+        journal.map_or(WriteUrgency::Nothing, Journal::unsynced)
     }
 
     /// Keeps groups that have no clients from dropping their messages for `time`, so that the
@@ -62,9 +62,11 @@ impl Queues {
     pub(crate) fn restore(
         &mut self,
         queue: &Bytes,
-        (stored, ids): (&mut QueueRows, &mut VecDeque<MessageIdRow>),
+        stored: &mut QueueRows,
+        ids: &mut VecDeque<MessageIdRow>,
         most: usize,
-        (clocks, now): (Clocks, Time),
+        clocks: Clocks,
+        now: Time,
     ) -> bool {
         self.enter(now);
         let context = &mut self.context;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Queues;
 use super::context::PeerQueue;
 use super::failure::Failure;
-use super::owner::Asker;
+use super::owner::{Asker, PushedTasks};
 use super::pusher::Outcome;
 use super::sequences::{ChangeSeq, DeliverySeq, PieceSeq, Ticket};
 use super::worker::WorkerKey;
@@ -44,7 +44,15 @@ impl Queues {
                 after,
                 tasks,
                 acked,
-            } => owner.handle_push(context, from, &queue, after, (tasks, &acked)),
+            } => {
+                let pushed = PushedTasks {
+                    from,
+                    after,
+                    tasks,
+                    acked: &acked,
+                };
+                owner.handle_push(context, &queue, pushed)
+            }
             Message::PushAgain { queue } => pushes.handle_missing(context, from, &queue),
             Message::Committed { queue, full, .. } if !full.is_empty() => {
                 pushes.handle_full(context, from, &queue);
@@ -257,7 +265,7 @@ impl Queues {
                 queue,
                 worker,
                 tasks,
-            } => owner.handle_holding(context, from, (queue, worker), tasks),
+            } => owner.handle_holding(context, from, queue, worker, tasks),
             Job::Recall { queue, worker } => {
                 workers.handle_recall(context, WorkerKey::new(from, queue, worker))
             }

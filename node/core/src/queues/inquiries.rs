@@ -73,7 +73,8 @@ impl Inquiries {
     pub(super) fn add(
         &mut self,
         context: &mut Context,
-        (client, id): (ClientId, PushId),
+        client: ClientId,
+        id: PushId,
         queue: Bytes,
         inquiry: Inquiry,
     ) {

@@ -200,8 +200,8 @@ impl Queues {
 
     /// The oldest tasks in flight of a queue, `max` at most.
     pub fn running_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<RunningTask> {
-        self.owner
-            .running_tasks(queue, max, (now, self.context.mesh.awake_time(now)))
+        let awake = self.context.mesh.awake_time(now);
+        self.owner.running_tasks(queue, max, now, awake)
     }
 
     /// Whether this node has no tasks left to hand off to other owners, and no replica of a lost
@@ -227,15 +227,17 @@ impl Queues {
     /// change, so that the caller can wait until the tasks are replicated.
     pub(crate) fn add_backup(
         &mut self,
-        (queue, stored): (&Bytes, QueueRows),
-        (clocks, again): (Clocks, bool),
+        queue: &Bytes,
+        stored: QueueRows,
+        clocks: Clocks,
+        again: bool,
         restored: &mut Restored,
         now: Time,
     ) -> Option<u64> {
         self.enter(now);
         let context = &mut self.context;
         let owner = &mut self.owner;
-        let change = owner.add_backup(context, (queue, stored), (clocks, again), restored);
+        let change = owner.add_backup(context, queue, stored, clocks, again, restored);
         self.dispatch_local();
         change.map(|it| it.0)
     }

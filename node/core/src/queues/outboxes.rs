@@ -14,6 +14,29 @@ use crate::output::Grouped;
 use crate::wire::edges::{OutboxId, OutboxTask};
 use crate::wire::queues::{Attempts, Carried, Entry, FailureKind, Note, Piece, Standing, TaskId};
 
+/// A task of a queue, in the form that an edge sends to its hub.
+pub(crate) struct OutboxEntry {
+    pub(crate) position: u64,
+    pub(crate) is_committed: bool,
+    pub(crate) task: OutboxTask,
+}
+
+/// How many tasks a queue has.
+pub(crate) struct QueueSize<'a> {
+    pub(crate) queue: &'a Bytes,
+    /// The number of tasks without dead letters.
+    pub(crate) waiting: usize,
+    pub(crate) dead: usize,
+}
+
+/// For how long a queue's oldest ready task has waited.
+pub(crate) struct LongestWait<'a> {
+    pub(crate) queue: &'a Bytes,
+    /// The number of tasks without dead letters.
+    pub(crate) count: u64,
+    pub(crate) age: Time,
+}
+
 impl Queues {
     /// From now on, wakes the uplink's client [`ClientId::INTERNAL`] whenever a queue may have new
     /// tasks for this edge's hub. Queues whose names match `local` stay at the edge.
@@ -44,14 +67,12 @@ impl Queues {
         self.enter(now);
     }
 
-    /// Reads a queue's tasks behind the position `after`, except dead letters. Each item has the
-    /// task's position, whether it is committed, and the task in the form that an edge sends to its
-    /// hub.
+    /// Reads a queue's tasks behind the position `after`, except dead letters.
     pub(crate) fn outbox<'a>(
         &'a self,
         queue: &[u8],
         after: u64,
-    ) -> impl Iterator<Item = (u64, bool, OutboxTask)> + use<'a> {
+    ) -> impl Iterator<Item = OutboxEntry> + use<'a> {
         let tasks = self
             .owner
             .copy_of(queue)
@@ -66,17 +87,17 @@ impl Queues {
                 };
                 let id = (id.origin, id.number);
                 let previous = task.first().saturating_sub(1);
-                (
-                    task.order.key(),
-                    task.state() != State::Uncommitted,
-                    OutboxTask {
+                OutboxEntry {
+                    position: task.order.key(),
+                    is_committed: task.state() != State::Uncommitted,
+                    task: OutboxTask {
                         id,
                         previous,
                         delay_ms,
                         age_ms: task.entered.age_ms(self.context.now).unwrap_or(0),
                         body: task.body.clone(),
                     },
-                )
+                }
             })
     }
 
@@ -112,19 +133,24 @@ impl Queues {
         self.owner.copy_of(queue).map_or(0, |it| it.store.moves())
     }
 
-    /// Each queue's name, its number of tasks without dead letters, and its number of dead letters.
-    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Bytes, usize, usize)> {
-        self.owner
-            .named_copies()
-            .map(|(name, it)| (name, it.store.len() - it.store.dead(), it.store.dead()))
+    /// The size of each queue.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = QueueSize<'_>> {
+        self.owner.named_copies().map(|(name, it)| QueueSize {
+            queue: name,
+            waiting: it.store.len() - it.store.dead(),
+            dead: it.store.dead(),
+        })
     }
 
-    /// Each queue with ready tasks: its name, its number of tasks without dead letters, and for how
-    /// long its oldest ready task has waited.
-    pub(crate) fn longest_waits(&self, now: Time) -> impl Iterator<Item = (&Bytes, u64, Time)> {
+    /// The longest wait in each queue with ready tasks.
+    pub(crate) fn longest_waits(&self, now: Time) -> impl Iterator<Item = LongestWait<'_>> {
         self.owner.named_copies().filter_map(move |(name, copy)| {
             let count = copy.store.len() - copy.store.dead();
-            Some((name, count as u64, copy.store.longest_wait(now)?))
+            Some(LongestWait {
+                queue: name,
+                count: count as u64,
+                age: copy.store.longest_wait(now)?,
+            })
         })
     }
 

@@ -36,6 +36,7 @@ pub(super) use self::inquiries::Asker;
 use self::inquiries::Unconfirmed;
 use self::moves::Moves;
 use self::presence::Presence;
+pub(super) use self::queue::PushedTasks;
 pub use self::queue::{BlockedTopic, FailingTask, LongestJob};
 use self::queue::{OwnedQueue, Source};
 use self::registry::Registry;
@@ -47,7 +48,7 @@ use crate::mesh::{Instance, Time};
 use crate::names::MESSAGES_OUTBOX;
 use crate::names::groups::GROUP;
 use crate::settings::Shares;
-use crate::wire::queues::{AckedTask, NewEntry, TaskId};
+use crate::wire::queues::TaskId;
 
 /// This node in its role as the owner of work queues.
 ///
@@ -160,17 +161,15 @@ impl QueueOwner {
         self.groups.time_left(now)
     }
 
-    /// Handles tasks that the pusher's node `from` sends to a queue. `after` is the number of that
-    /// node's preceding task for this queue, which reveals whether tasks were lost in between.
+    /// Handles tasks that a pusher's node sends to a queue.
     pub(super) fn handle_push(
         &mut self,
         context: &mut Context,
-        from: Instance,
         queue: &Bytes,
-        after: u64,
-        (tasks, acked): (Vec<NewEntry>, &[AckedTask]),
+        pushed: PushedTasks<'_>,
     ) {
-        let has_bodies = !acked.is_empty() || tasks.iter().any(|it| !it.task.body.is_empty());
+        let from = pushed.from;
+        let has_bodies = pushed.has_bodies();
         let admission = &mut self.admission;
         let queues = &self.queues;
         if !admission.accepts_tasks(context, queues, queue, from, has_bodies) {
@@ -185,7 +184,7 @@ impl QueueOwner {
 
         let intake = self.admission.intake_of(context, &self.queues, queue);
         let owned = self.queues.open(context, queue);
-        if owned.push(context, intake, (from, after), (tasks, acked)) {
+        if owned.push(context, intake, pushed) {
             self.advance(context, queue);
         }
     }
@@ -374,7 +373,7 @@ impl QueueOwner {
     fn copy_to_sibling(&mut self, context: &mut Context, from: &Bytes, to: &Bytes, ids: &[TaskId]) {
         let copy = self.queues.all()[from].copy();
         let pieces = self.groups.renumber(context, copy, ids);
-        self.moves.note((from, to), &copy.store, ids, &pieces);
+        self.moves.note(from, to, &copy.store, ids, &pieces);
         for piece in pieces {
             self.merge(context, to, |context, owned| {
                 owned.merge(context, piece, Source::Paced)

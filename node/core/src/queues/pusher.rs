@@ -356,7 +356,7 @@ impl Pushes {
         };
         for (Waiter { client, id, .. }, inquiry) in outgoing.take_tracked(context.me, number) {
             self.budget.end_wait(client);
-            inquiries.add(context, (client, id), queue.clone(), inquiry);
+            inquiries.add(context, client, id, queue.clone(), inquiry);
         }
     }
 

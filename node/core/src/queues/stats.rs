@@ -85,6 +85,9 @@ pub struct Stats {
     pub counts: Counts,
 }
 
+/// A worker's node, its client id, its credit, and how many tasks it has in flight.
+pub type WorkerLoad = (Instance, ClientId, u32, usize);
+
 /// A queue, as its owner knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueStats {
@@ -133,8 +136,8 @@ pub struct QueueStats {
     pub failing_task: Option<FailingTask>,
     /// Whether the queue has another owner by now, to which its workers have gone.
     pub is_moving_away: bool,
-    /// For each worker: its node, its client id, its credit, and how many tasks it has in flight.
-    pub workers: Vec<(Instance, ClientId, u32, usize)>,
+    /// The load of each worker.
+    pub workers: Vec<WorkerLoad>,
     /// The workers that seem broken: they keep failing tasks that other workers then complete.
     pub broken: Vec<WorkerId>,
     /// The outcomes of the queue's tasks.

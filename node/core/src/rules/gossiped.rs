@@ -6,6 +6,7 @@
 //! rules get a revision just below the gossiped one, so the exact rules replace them when they
 //! arrive over a link.
 
+use bincode::{Decode, Encode};
 use zmesh_gossip::Member;
 
 use super::merge::merge;
@@ -14,9 +15,14 @@ use super::{Flags, Known, MeshRules, RELAYING};
 use crate::mesh::{Instance, Topology};
 use crate::wire::rules::{MemberRules, Positions, Settings, Topic, Version};
 
-/// The rules in a member's gossip record: their revision, the topic rules, and which of these set
-/// `when-full`, `notify-expiry` or `feed`.
-type Field = (u64, Vec<Topic>, Positions);
+/// The rules in a member's gossip record.
+#[derive(Encode, Decode)]
+struct Field {
+    revision: u64,
+    topics: Vec<Topic>,
+    /// Which of the topic rules set `when-full`, `notify-expiry` or `feed`.
+    positions: Positions,
+}
 
 impl MeshRules {
     /// Whether this node's own configuration has a topic rule with `keep`. Only then does the node
@@ -42,9 +48,12 @@ impl MeshRules {
             is_older && is_alike
         };
         (self.others.values().filter(precedes).count() < RELAYING).then(|| {
-            let positions = self.own_flags.positions(topics);
-            bincode::encode_to_vec((version.revision, topics, positions), encoding())
-                .expect("a vector takes any length")
+            let field = Field {
+                revision: version.revision,
+                topics: topics.clone(),
+                positions: self.own_flags.positions(topics),
+            };
+            bincode::encode_to_vec(field, encoding()).expect("a vector takes any length")
         })
     }
 
@@ -59,7 +68,11 @@ impl MeshRules {
     fn read(&self, record: &[u8]) -> Option<(MemberRules, Positions)> {
         let member = Member::decode(record).ok()?;
         let decoded = bincode::decode_from_slice::<Field, _>(member.rules(), encoding());
-        let (revision, topics, positions) = decoded.ok()?.0;
+        let Field {
+            revision,
+            topics,
+            positions,
+        } = decoded.ok()?.0;
         let known = self.others.get(&member.id.0);
         let mut flags = Flags::read(&topics, &positions);
         known.iter().for_each(|it| flags.extend(&it.flags));

@@ -14,7 +14,7 @@ use super::client::Client;
 use super::links::Links;
 use super::withdrawn::Withdrawn;
 use super::workers::Socket;
-use super::{Forwarding, Step};
+use super::{Forwarding, Step, TracedStep};
 use crate::memory::Budgets;
 use crate::mesh::{ClientId, Instance, Mesh, Time, WorkerId};
 use crate::output::Output;
@@ -80,7 +80,7 @@ pub(super) struct Context {
     pub(super) outputs: VecDeque<Output>,
     /// The recent events in the life of requests, so that an operator can trace a request by its
     /// id.
-    pub(super) steps: VecDeque<(Time, RequestId, Step)>,
+    pub(super) steps: VecDeque<TracedStep>,
     /// Number of errors sent to clients, by [`Code`].
     pub(super) failed: [u64; Code::ALL.len()],
 }

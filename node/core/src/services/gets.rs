@@ -125,14 +125,14 @@ impl Open {
 
     /// Passes the last values in a page from a node to the client. Skips the `doubted` partitions,
     /// whose values are outdated or which that node may no longer own.
-    fn take(&mut self, context: &mut Context, page: (Instance, &Page), doubted: &PartitionSet) {
+    fn take(&mut self, context: &mut Context, from: Instance, page: &Page, doubted: &PartitionSet) {
         let mut found = Vec::new();
         let now = context.now;
-        if (self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it)) {
+        if (self.reading).take(&context.mesh, from, page, doubted, now, |it| found.push(it)) {
             self.until = now + GET_TIMEOUT;
             self.fruitless.clear();
-        } else if !self.fruitless.contains(&page.0) {
-            self.fruitless.push(page.0);
+        } else if !self.fruitless.contains(&from) {
+            self.fruitless.push(from);
         }
 
         self.count += found.len() as u64;
@@ -344,7 +344,7 @@ impl Gets {
         let mut doubted = self.owners.foreign(&context.mesh, from, page);
         doubted.extend(stale.iter());
         let before = open.page_bytes;
-        open.take(context, (from, page), &doubted);
+        open.take(context, from, page, &doubted);
         self.collected_bytes += open.page_bytes - before;
 
         let is_full = open.is_full() && !open.reading.reader.is_waiting();

@@ -55,6 +55,9 @@ pub struct WorkerStats {
     pub outstanding: u32,
 }
 
+/// An event in the life of a request: its time, the id of the request or retry, and what happened.
+pub type TracedStep = (Time, RequestId, Step);
+
 /// An event in the life of a request, which a node records so that the request can be traced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -203,7 +206,7 @@ impl Services {
 
     /// The trace of a request: the events that this node still remembers of it and of its retries,
     /// oldest first.
-    pub fn steps_of(&self, id: RequestId) -> Vec<(Time, RequestId, Step)> {
+    pub fn steps_of(&self, id: RequestId) -> Vec<TracedStep> {
         let same = |other: &RequestId| (other.requester, other.number) == (id.requester, id.number);
         let steps = self.context.steps.iter();
         steps.filter(|(_, other, _)| same(other)).copied().collect()

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use self::answers::write_request;
-use self::credit::FreeCredit;
+use self::credit::{FreeCredit, Served};
 use self::dialed::Dialed;
 use self::direct::DirectLoad;
 use self::gates::Gates;
@@ -275,7 +275,8 @@ impl Workers {
             let registration = served.registration(client, &service);
             // Drop the unsent report of this worker's freed credit. The registration includes that
             // credit, so the service's owner would count it twice.
-            self.free.remove(&(served.owner, service.clone(), client));
+            self.free
+                .remove(&Served::new(served.owner, service.clone(), client));
             context.send(served.owner, Message::Registration(registration));
         }
         self.hand_over(context, client, &service);
@@ -307,7 +308,8 @@ impl Workers {
             return false;
         };
         self.pools.remove(service, client);
-        self.free.remove(&(served.owner, service.clone(), client));
+        self.free
+            .remove(&Served::new(served.owner, service.clone(), client));
         give_up(context, client, service, served);
         self.forget_idle(client);
         true
@@ -481,7 +483,7 @@ impl Workers {
         let Some(worker) = self.workers.remove(&client) else {
             return;
         };
-        self.free.retain(|(.., worker)| *worker != client);
+        self.free.retain(|it| it.worker != client);
         for (service, served) in worker.services {
             self.pools.remove(&service, client);
             give_up(context, client, &service, served);

@@ -92,7 +92,7 @@ impl Added {
         for (position, (queue, rows)) in part.queues.into_iter().enumerate() {
             let before = added.restored.total();
             let restored = &mut added.restored;
-            let change = queues.add_backup((&queue, rows), (clocks, again), restored, now);
+            let change = queues.add_backup(&queue, rows, clocks, again, restored, now);
             let is_owned = restored.total() > before;
             added.queues.extend(is_owned.then_some(position));
             added.changes.extend(change.map(|it| (queue, it)));

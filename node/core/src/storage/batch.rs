@@ -13,6 +13,9 @@ const PLACES: usize = 32;
 /// consecutive tasks count as one such range.
 const RUN: u64 = 256;
 
+/// The new value of a flag on the disk. `None` leaves the stored flag unchanged.
+pub type FlagChange = Option<bool>;
+
 /// Changes that the driver must write to the disk and sync together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -24,9 +27,8 @@ pub struct Batch {
     /// call [`Batch::erase_stale`].
     pub stale: Option<Rows>,
     /// Whether other members' disks may have replicas of all data on this disk. The driver stores
-    /// this flag, to decide at a later start whether it may replace a damaged database. `None`
-    /// leaves the stored flag unchanged.
-    pub is_replicated: Option<bool>,
+    /// this flag, to decide at a later start whether it may replace a damaged database.
+    pub is_replicated: FlagChange,
     /// Until this is settled, the driver must report the disk's loss at each start.
     pub own_loss: OwnLoss,
     pub(super) replaced: Replaced,

@@ -20,17 +20,28 @@ const KEYS_PER_ROW: usize = 3;
 /// Invariant: `rows` is sorted oldest first, and `ids` is the number of keys in all rows.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
-    /// For each row: its number, when it was written (`Clocks::elapsed`), and how many idempotency
-    /// keys it has.
-    rows: VecDeque<(u64, u64, usize)>,
+    rows: VecDeque<Row>,
     ids: usize,
+}
+
+/// One row of idempotency keys on the disk.
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    number: u64,
+    /// The value of `Clocks::elapsed` when the row was written.
+    written_at: u64,
+    keys: usize,
 }
 
 impl Recent {
     pub(super) fn of(stored: &Rows) -> Self {
         let rows = stored.recent.iter();
-        let rows = VecDeque::from_iter(rows.map(|(key, it)| (*key, it.written_at, it.len())));
-        let ids = rows.iter().map(|it| it.2).sum();
+        let rows = VecDeque::from_iter(rows.map(|(key, it)| Row {
+            number: *key,
+            written_at: it.written_at,
+            keys: it.len(),
+        }));
+        let ids = rows.iter().map(|it| it.keys).sum();
         Self { rows, ids }
     }
 
@@ -44,12 +55,12 @@ impl Recent {
     pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds, most_held: usize) {
         ids.written_at = batch.header.clocks.elapsed;
         let is_old = |at: u64| at.saturating_add(millis(KEY_LIFETIME)) < ids.written_at;
-        while let Some((number, at, count)) = self.rows.front().copied()
-            && (is_old(at) && self.weight() > most_held || self.ids > MAX_RECENT_IDS)
+        while let Some(row) = self.rows.front().copied()
+            && (is_old(row.written_at) && self.weight() > most_held || self.ids > MAX_RECENT_IDS)
         {
             self.rows.pop_front();
-            self.ids -= count;
-            batch.recent_from = Some(number + 1);
+            self.ids -= row.keys;
+            batch.recent_from = Some(row.number + 1);
         }
 
         invariant("recent ids are counted only for listed rows", || {
@@ -57,7 +68,11 @@ impl Recent {
         });
         if let count @ 1.. = ids.len() {
             let number = batch.next_sequence();
-            self.rows.push_back((number, ids.written_at, count));
+            self.rows.push_back(Row {
+                number,
+                written_at: ids.written_at,
+                keys: count,
+            });
             self.ids += count;
             batch.recent.insert(number, ids);
         }
@@ -73,7 +88,12 @@ mod tests {
         let young = millis(KEY_LIFETIME);
         // Each row has one key, and so weighs four.
         let first_kept = |most_held| {
-            let rows = [(1, 0, 1), (2, 0, 1), (3, young, 1), (4, young, 1)].into();
+            let row = |number, written_at| Row {
+                number,
+                written_at,
+                keys: 1,
+            };
+            let rows = [row(1, 0), row(2, 0), row(3, young), row(4, young)].into();
             let (mut recent, mut batch) = (Recent { rows, ids: 4 }, Rows::default());
             batch.header.clocks.elapsed = young + 1;
             recent.add(&mut batch, RecentIds::default(), most_held);

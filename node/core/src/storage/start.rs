@@ -213,16 +213,14 @@ impl Start {
                 let queues = &mut patterns.queues;
                 let most = STEP - merged;
                 merged += ROWS_PER_QUEUE + rows.tasks.len() + ids.len();
-                if !queues.restore(&queue, (&mut rows, &mut ids), most, (clocks, now)) {
+                if !queues.restore(&queue, &mut rows, &mut ids, most, clocks, now) {
                     self.message_ids.insert(queue.clone(), ids);
                     self.rows.queues.insert(queue, rows);
                 }
             } else if let Some((partition, rows)) = self.rows.partitions.pop_first() {
                 let keys = self.keys.remove(&partition).unwrap_or_default();
                 merged += 1 + work_of(&rows) + keys.len();
-                patterns
-                    .values
-                    .restore(partition, (rows, keys), clocks, now);
+                patterns.values.restore(partition, rows, keys, clocks, now);
             } else {
                 break;
             }

@@ -12,7 +12,7 @@ use super::recent::Recent;
 use super::shortage::{Shortage, has_grown};
 use super::start::{Meeting, Start};
 use super::timers::{HEADER_EVERY, LAZY_BATCH_AFTER, SHORTAGE_CHECK_EVERY, WRITE_STUCK_AFTER};
-use crate::disk::{Clocks, Extension, Header, RecentIds, Rows};
+use crate::disk::{Clocks, Extension, Header, RecentIds, Rows, WriteUrgency};
 use crate::invariants::invariant;
 use crate::mesh::{Absences, Instance, Mesh, OwnLoss, Time, Topology};
 use crate::output::Output;
@@ -129,7 +129,7 @@ impl Storage {
         match &self.phase {
             Phase::Starting(start) => start.is_waiting(),
             Phase::Idle | Phase::Notified => {
-                !self.groups.is_changed() && patterns.unsynced().is_none()
+                !self.groups.is_changed() && patterns.unsynced() == WriteUrgency::Nothing
             }
             Phase::Writing(since) => {
                 let is_stuck = context.now >= *since + WRITE_STUCK_AFTER;
@@ -151,22 +151,21 @@ impl Storage {
 
     fn next_batch_at(&self, patterns: &Patterns, now: Time) -> Time {
         match patterns.unsynced() {
-            Some(true) => now,
-            Some(false) if self.groups.is_changed() => now,
-            Some(false) => self
+            WriteUrgency::Urgent => now,
+            _ if self.groups.is_changed() => now,
+            WriteUrgency::Lazy => self
                 .lazy_at
                 .unwrap_or(now + LAZY_BATCH_AFTER)
                 .min(self.header_at)
                 .max(now),
-            None if self.groups.is_changed() => now,
-            None => self.header_at.max(now),
+            WriteUrgency::Nothing => self.header_at.max(now),
         }
     }
 
     /// Returns [`Output::Disk`] once when a batch is due. That tells the driver to take the batch
     /// and write it.
     pub(super) fn poll_output(&mut self, patterns: &Patterns, now: Time) -> Option<Output> {
-        if self.lazy_at.is_none() && patterns.unsynced().is_some() {
+        if self.lazy_at.is_none() && patterns.unsynced() != WriteUrgency::Nothing {
             self.lazy_at = Some(now + LAZY_BATCH_AFTER);
         }
         if !matches!(self.phase, Phase::Idle) || now < self.next_batch_at(patterns, now) {
@@ -467,7 +466,7 @@ impl Storage {
         absences.note_remembered(&rows.members(), now);
         self.groups.restore_unheard(&mut patterns.router);
         if is_reboot {
-            absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
+            absences.note_restart(&rows.members(), &rows.member_disks(), &missing, now);
             self.groups.restore(&mut patterns.router, now);
         }
 

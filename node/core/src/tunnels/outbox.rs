@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::window::Window;
 use crate::mesh::Time;
+use crate::peers::Epochs;
+use crate::wire::Carried;
 use crate::wire::tunnels::{Message, TunnelEnd};
-use crate::wire::{Carried, SessionEpoch};
 
 /// The tunnel messages that wait to be sent to one peer.
 ///
@@ -15,7 +16,7 @@ use crate::wire::{Carried, SessionEpoch};
 pub(super) struct Outbox {
     /// Identifies the current sessions to and from the peer. A change means that a session has
     /// ended, so tunnel data may be lost.
-    epochs: (SessionEpoch, SessionEpoch),
+    epochs: Epochs,
     urgent: VecDeque<Message>,
     /// The waiting data of each connection, followed by its `End` or `Close`.
     queues: BTreeMap<TunnelEnd, VecDeque<Message>>,
@@ -27,7 +28,7 @@ pub(super) struct Outbox {
 impl Outbox {
     /// Stores the numbers that identify the sessions to and from the peer. Returns whether they
     /// have changed, which means that tunnel data may be lost.
-    pub(super) fn change_epochs(&mut self, epochs: (SessionEpoch, SessionEpoch)) -> bool {
+    pub(super) fn change_epochs(&mut self, epochs: Epochs) -> bool {
         std::mem::replace(&mut self.epochs, epochs) != epochs
     }
 

@@ -49,6 +49,17 @@ pub(super) struct Copies {
     own_records: u64,
 }
 
+/// What a replica's ack of a record or copy means to the owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReplicaAck {
+    /// The ack no longer counts, for example because of a newer copy.
+    Outdated,
+    /// The replica has acked the last copy that was queued for it.
+    Completing,
+    /// The replica was already complete.
+    Current,
+}
+
 impl Copies {
     pub(super) fn values(&self) -> &Store {
         &self.values
@@ -215,11 +226,18 @@ impl Copies {
         log.last
     }
 
-    /// Notes a replica's ack of a record or copy. Returns whether this is the ack of the last copy
-    /// that was queued for the replica, or `None` if the ack is outdated, as by a newer copy.
-    pub(super) fn note_acked(&mut self, change: Change) -> Option<bool> {
-        let replica = self.logs.get_mut(&change.partition)?.replica.as_mut()?;
-        (replica.copy == change.copy).then(|| !std::mem::replace(&mut replica.is_complete, true))
+    /// Notes a replica's ack of a record or copy.
+    pub(super) fn note_acked(&mut self, change: Change) -> ReplicaAck {
+        let log = self.logs.get_mut(&change.partition);
+        let replica = log.and_then(|it| it.replica.as_mut());
+        let Some(replica) = replica.filter(|it| it.copy == change.copy) else {
+            return ReplicaAck::Outdated;
+        };
+
+        match std::mem::replace(&mut replica.is_complete, true) {
+            true => ReplicaAck::Current,
+            false => ReplicaAck::Completing,
+        }
     }
 
     /// Publishes and stores a partition's records up to `number`, which the replica has acked.

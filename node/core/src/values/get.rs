@@ -41,7 +41,8 @@ impl Reading {
     pub(crate) fn take(
         &mut self,
         mesh: &Mesh,
-        (from, page): (Instance, &Page),
+        from: Instance,
+        page: &Page,
         doubted: &PartitionSet,
         now: Time,
         mut found: impl FnMut(Bytes),

@@ -156,6 +156,15 @@ impl Entry {
     }
 }
 
+/// Orders two logs of a partition by how recent they are: a later term wins, then an owner's log
+/// over a replica's, and then the longer log.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LogRank {
+    pub(super) term: Term,
+    pub(super) is_of_owner: bool,
+    pub(super) last: LogSeq,
+}
+
 impl Log {
     /// A log without records, which still knows the owner and its term.
     pub(super) fn empty(owner: Option<Instance>, term: Term) -> Self {
@@ -217,10 +226,13 @@ impl Log {
         true
     }
 
-    /// Orders two logs of a partition by how recent they are: a later term wins, then an owner's
-    /// log over a replica's, and then the longer log.
-    pub(super) fn rank(&self) -> (Term, bool, LogSeq) {
-        (self.written, self.is_of_owner, self.last)
+    /// How recent this log is.
+    pub(super) fn rank(&self) -> LogRank {
+        LogRank {
+            term: self.written,
+            is_of_owner: self.is_of_owner,
+            last: self.last,
+        }
     }
 
     /// Builds a log from the copy that another node has sent.

@@ -2,7 +2,7 @@
 
 use super::clock::StampClock;
 use super::timers::DRIFT_CORRECTION;
-use crate::mesh::Time;
+use crate::mesh::NotedLoss;
 use crate::wire::Stamp;
 
 /// A loss with its stamp.
@@ -11,21 +11,20 @@ use crate::wire::Stamp;
 /// loss would otherwise become void. It follows a jump, which shows that the clock was wrong.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loss {
-    /// When the mesh noted the loss, and how old it was then.
-    noted: (Time, Time),
+    noted: NotedLoss,
     /// The clock's offset at the last check.
     offset: Stamp,
     pub(super) stamp: Stamp,
 }
 
 impl Loss {
-    pub(super) fn date(known: Option<Self>, noted: (Time, Time), clock: &StampClock) -> Self {
+    pub(super) fn date(known: Option<Self>, noted: NotedLoss, clock: &StampClock) -> Self {
         let offset = clock.start();
         let is_steady =
             |it: &Self| (it.offset..it.offset.after(DRIFT_CORRECTION)).contains(&offset);
         let stamp = match known.filter(|it| it.noted == noted && is_steady(it)) {
             Some(it) => it.stamp,
-            None => clock.read(noted.0).before(noted.1),
+            None => clock.read(noted.at).before(noted.age),
         };
         Self {
             noted,
@@ -38,11 +37,15 @@ impl Loss {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mesh::Time;
 
     #[test]
     fn only_a_jump_of_the_clock_or_a_new_loss_moves_the_stamp() {
         let at = |ms| Stamp::ZERO.after(Time::from_millis(ms));
-        let noted = (Time::from_secs(10), Time::from_secs(3));
+        let noted = NotedLoss {
+            at: Time::from_secs(10),
+            age: Time::from_secs(3),
+        };
         let mut clock = StampClock::default();
         let mut loss = None;
         for offset in (0..5000).step_by(100) {
@@ -51,7 +54,10 @@ mod tests {
             assert_eq!(loss.map(|it| it.stamp), Some(at(7000)));
         }
 
-        let later = (Time::from_secs(20), Time::ZERO);
+        let later = NotedLoss {
+            at: Time::from_secs(20),
+            age: Time::ZERO,
+        };
         assert_eq!(Loss::date(loss, later, &clock).stamp, at(24_900));
         clock.observe(at(60_000), Time::ZERO);
         assert_eq!(Loss::date(loss, noted, &clock).stamp, at(67_000));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::claims::Claims;
 use super::context::Context;
-use super::copies::{Copies, Scope};
+use super::copies::{Copies, ReplicaAck, Scope};
 use super::log::{Added, Log, Mark};
 use super::offers::Offers;
 use super::pieces::Whole;
@@ -29,15 +29,23 @@ use crate::wire::{LogSeq, MessageSeq, OfferSeq, PartitionId, PartitionSet, Repli
 /// copies acked only after the replica's ack, or if there is no other node for a replica.
 #[derive(Debug, Default)]
 pub(super) struct Owner {
-    /// The records that wait until this node owns their partitions. The key ends with the origin's
-    /// sequence number, so that a resent record is stored only once.
-    held: BTreeMap<(Instance, PartitionId, MessageSeq), Arrival>,
+    /// The records that wait until this node owns their partitions.
+    held: BTreeMap<HeldKey, Arrival>,
     refusals: Refusals,
     replication: Replication,
     /// The copies from peers that this owner has merged, and will confirm after its replica's ack.
     /// The value is the number under which the peer has sent the copy.
     merged: BTreeMap<(PartitionId, Instance), OfferSeq>,
     syncs: Syncs,
+}
+
+/// Identifies a held record by its origin's sequence number, so that a resent record is stored only
+/// once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct HeldKey {
+    origin: Instance,
+    partition: PartitionId,
+    first: MessageSeq,
 }
 
 impl Owner {
@@ -87,7 +95,11 @@ impl Owner {
             self.refusals.accept(record);
             self.add(context, copies, replicas, arrival);
         } else if context.mine.contains(partition) {
-            let key = (record.origin, partition, record.header.first);
+            let key = HeldKey {
+                origin: record.origin,
+                partition,
+                first: record.header.first,
+            };
             arrival.has_waited = true;
             self.held.insert(key, arrival);
         } else {
@@ -104,7 +116,10 @@ impl Owner {
         replicas: &mut Replicas,
         claims: &Claims,
     ) {
-        let free = self.held.keys().filter(|key| !claims.contains(key.1));
+        let free = self
+            .held
+            .keys()
+            .filter(|key| !claims.contains(key.partition));
         let free = Vec::from_iter(free.copied());
         let mut held = stamping::sorted(free.iter().filter_map(|it| self.held.remove(it)));
         // Put records of departed origins first, so that they overwrite no newer value. Another
@@ -166,10 +181,11 @@ impl Owner {
             .handle_ack(from, stream, count, context.now);
         copies.prefetch_for_storing(changes.iter().map(|it| it.partition));
         for change in changes {
-            let Some(completes) = copies.note_acked(change) else {
+            let ack = copies.note_acked(change);
+            if ack == ReplicaAck::Outdated {
                 continue;
-            };
-            if completes {
+            }
+            if ack == ReplicaAck::Completing {
                 self.syncs.check_acks_of(context, copies, change.partition);
                 self.confirm_offers(context, copies, change.partition);
             }

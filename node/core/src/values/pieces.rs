@@ -5,11 +5,12 @@ use std::vec::IntoIter;
 
 use super::context::Context;
 use super::copies::Copies;
+use super::log::LogRank;
 use super::topic::{MESSAGE_BYTES, cost_of, detach};
 use crate::disk::millis;
 use crate::mesh::{Instance, Time};
 use crate::wire::values::{Basis, Contents, End, Key, Message, Part, Stamped, TopicEntries};
-use crate::wire::{LogSeq, OfferSeq, PartitionId, PartitionSet, Term};
+use crate::wire::{LogSeq, OfferSeq, PartitionId, PartitionSet};
 
 /// The approximate size of one piece of a copy, measured as the memory of its values.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
@@ -37,8 +38,12 @@ pub(super) struct Whole {
 
 impl Whole {
     /// How recent the copy's log is, to compare with [`Log::rank`](super::log::Log::rank).
-    pub(super) fn rank(&self) -> (Term, bool, LogSeq) {
-        (self.end.term, self.end.was_owner, self.end.last)
+    pub(super) fn rank(&self) -> LogRank {
+        LogRank {
+            term: self.end.term,
+            is_of_owner: self.end.was_owner,
+            last: self.end.last,
+        }
     }
 }
 

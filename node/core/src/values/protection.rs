@@ -47,7 +47,8 @@ impl Protection {
     /// the `version` of the mesh's topic rules has changed.
     pub(crate) fn handle_rules(
         &mut self,
-        (router, values): (&Router, &mut LastValues),
+        router: &Router,
+        values: &mut LastValues,
         mesh: &Mesh,
         version: u64,
         protected: impl FnOnce() -> Vec<Vec<u8>>,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::syncs::Ack;
 use super::{LastValues, backup};
-use crate::disk::{Clocks, KeyRow, Outcomes, PartitionRows, RecentIds, Rows};
+use crate::disk::{Clocks, KeyRow, Outcomes, PartitionRows, RecentIds, Rows, WriteUrgency};
 use crate::mesh::Time;
 use crate::wire::{PartitionId, PartitionSet};
 
@@ -68,7 +68,8 @@ impl LastValues {
     pub(crate) fn restore(
         &mut self,
         partition: PartitionId,
-        stored: (PartitionRows, Vec<KeyRow>),
+        rows: PartitionRows,
+        keys: Vec<KeyRow>,
         clocks: Clocks,
         now: Time,
     ) {
@@ -77,7 +78,7 @@ impl LastValues {
         if partition.is_valid() {
             self.copies
                 .values_mut()
-                .restore(partition, stored, clocks, now);
+                .restore(partition, rows, keys, clocks, now);
             self.spread(partition);
         }
     }
@@ -97,14 +98,17 @@ impl LastValues {
         }
     }
 
-    /// Returns `None` if the values need no disk batch, and else whether that batch is urgent. It
-    /// is urgent if an ack or a peer waits for it, or if changes did not fit into the previous
-    /// batch.
-    pub(crate) fn unsynced(&self) -> Option<bool> {
+    /// How urgently the values need a disk batch. The batch is urgent if an ack or a peer waits for
+    /// it, or if changes did not fit into the previous batch.
+    pub(crate) fn unsynced(&self) -> WriteUrgency {
         let is_urgent = self.owner.syncs().awaits_batch()
             || self.replicas.awaits_batch()
             || self.copies.values().has_left_rows();
-        (is_urgent || self.copies.values().has_changes()).then_some(is_urgent)
+        match is_urgent {
+            true => WriteUrgency::Urgent,
+            false if self.copies.values().has_changes() => WriteUrgency::Lazy,
+            false => WriteUrgency::Nothing,
+        }
     }
 
     /// Whether some changed values did not fit into the last disk batch, and still have to be

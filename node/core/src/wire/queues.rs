@@ -339,8 +339,9 @@ impl Message {
     /// The bodies of all tasks in this message, in order. On a link, they are sent together as the
     /// message's second frame.
     pub(crate) fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
-        let (mut new, mut carried, mut entries): (&[NewEntry], &[Carried], &[Entry]) =
-            Default::default();
+        let mut new: &[NewEntry] = &[];
+        let mut carried: &[Carried] = &[];
+        let mut entries: &[Entry] = &[];
         match self {
             Self::Tasks { tasks, .. } => new = tasks,
             Self::Give { tasks, .. } => carried = tasks,

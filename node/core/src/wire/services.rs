@@ -47,7 +47,11 @@ impl std::fmt::Display for RequestId {
 impl RequestId {
     /// Formats the id as the text that a worker gets with the request.
     pub(crate) fn show(self) -> id::Text {
-        id::Text::of((self.requester, self.number.get(), self.attempt))
+        id::Text::of(id::Fields {
+            node: self.requester,
+            number: self.number.get(),
+            attempt: self.attempt,
+        })
     }
 
     /// The id that stands for all attempts of this request.
@@ -58,7 +62,11 @@ impl RequestId {
 
     /// Parses a request id from its text form, which `to_string` produces.
     pub fn parse(text: &[u8]) -> Option<Self> {
-        let (requester, number, attempt) = id::parse(text)?;
+        let id::Fields {
+            node: requester,
+            number,
+            attempt,
+        } = id::parse(text)?;
         Some(Self {
             requester,
             number: RequestSeq::new(number),

@@ -19,6 +19,7 @@ use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, groups, is_reserved};
 use crate::pubsub::{no_credit_mark, plain};
+use crate::queues::OutboxEntry;
 use crate::wire::edges::{
     Fact, Frame, Kind, MAX_GROUPS, MAX_ITEMS, MESSAGE_WINDOW, Notice, OutboxId, Terms, cost_of,
     encode,
@@ -348,7 +349,12 @@ impl Messages {
             self.after = 0;
         }
 
-        for (position, is_committed, task) in queues.outbox(&OUTBOX, self.after) {
+        for OutboxEntry {
+            position,
+            is_committed,
+            task,
+        } in queues.outbox(&OUTBOX, self.after)
+        {
             if !is_committed || self.sent_bytes >= MESSAGE_WINDOW || !stream.has_room() {
                 break;
             }
@@ -405,7 +411,7 @@ fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeS
 
     let queues = &mut context.base.patterns.queues;
     let mut orphans: BTreeMap<&[u8], Vec<OutboxId>> = BTreeMap::new();
-    for (_, _, task) in queues.outbox(&OUTBOX, 0).filter(|it| it.1) {
+    for OutboxEntry { task, .. } in queues.outbox(&OUTBOX, 0).filter(|it| it.is_committed) {
         let message = plain(&task.body);
         let wants = |it: &&(&[u8], &[u8])| first_frame(&message).starts_with(it.1);
         if let (Some(group), None) = (gone.iter().find(wants), staying.iter().find(wants)) {

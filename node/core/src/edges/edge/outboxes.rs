@@ -14,6 +14,7 @@ use crate::edges::stream::{PIECE_BYTES, Stream};
 use crate::edges::terms::TOO_LARGE;
 use crate::invariants::invariant;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, VALUES_OUTBOX, is_reserved};
+use crate::queues::{OutboxEntry, QueueSize};
 use crate::settings::Right;
 use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, OutboxTask, Terms};
 
@@ -176,7 +177,12 @@ impl Outboxes {
         let mut tasks = Vec::new();
         let mut refused = Vec::new();
         let end = WINDOW_BYTES.min(window.bytes + PIECE_BYTES);
-        for (position, is_committed, task) in queues.outbox(queue, window.after) {
+        for OutboxEntry {
+            position,
+            is_committed,
+            task,
+        } in queues.outbox(queue, window.after)
+        {
             if !is_committed || window.bytes >= end {
                 break;
             }
@@ -231,7 +237,12 @@ pub(super) fn is_outbox(queue: &[u8], local: &Prefixes) -> bool {
 /// Counts the tasks and values in the outboxes that this node owns.
 pub(super) fn backlog(base: &Base, local: &Prefixes, terms: Option<&Terms>) -> Backlog {
     let mut backlog = Backlog::default();
-    for (queue, waiting, dead) in base.queues().sizes() {
+    for QueueSize {
+        queue,
+        waiting,
+        dead,
+    } in base.queues().sizes()
+    {
         if queue == MESSAGES_OUTBOX {
             backlog.refused += dead as u64;
         }

@@ -184,7 +184,8 @@ impl Proxies {
             let Some(proxy) = self.all.get_mut(&key) else {
                 continue;
             };
-            match proxy.advance(context, sessions, key, flushed) {
+            let (client, number) = key;
+            match proxy.advance(context, sessions, client, number, flushed) {
                 true => _ = self.by_session.insert(proxy.slot().number(), key),
                 false => self.remove(sessions, key),
             }

@@ -259,7 +259,8 @@ impl Proxy {
         &mut self,
         context: &mut Context<'_>,
         sessions: &mut Sessions,
-        (client, number): (ClientId, u64),
+        client: ClientId,
+        number: u64,
         flushed: Flushed,
     ) -> bool {
         let has_writes = number > flushed.up_to;

@@ -12,7 +12,7 @@ use crate::edges::timers::RECORD_DELAY;
 /// Each task is one version of that state. Returns all versions, in the queue's order.
 pub(super) fn all(base: &Base, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let tasks = base.queues().outbox(queue, 0);
-    tasks.map(|it| first_frame(&it.2.body).to_vec())
+    tasks.map(|it| first_frame(&it.task.body).to_vec())
 }
 
 /// Persists `value`, a piece of the edge's state, as a task of the internal `queue`, and removes
@@ -21,7 +21,7 @@ pub(super) fn all(base: &Base, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 pub(super) fn store(context: &mut Context<'_>, queue: &Bytes, value: &[u8]) {
     let base = &mut *context.base;
     let body = last_frame(value);
-    let mut stored = Vec::from_iter(base.queues().outbox(queue, 0).map(|it| it.2));
+    let mut stored = Vec::from_iter(base.queues().outbox(queue, 0).map(|it| it.task));
     let is_last = stored.pop_if(|it| it.body == body).is_some();
     let is_synced = is_last
         && base.disk.is_drained(&base.context, &base.patterns)

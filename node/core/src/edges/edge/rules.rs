@@ -15,9 +15,17 @@ use crate::wire::edges::HubRule;
 #[derive(Debug, Default)]
 pub(super) struct EdgeRules {
     local: Prefixes,
-    own: (Vec<TopicRule>, usize, Vec<WorkQueueRule>),
+    own: OwnRules,
     hub: HubRules,
     knows_hub: bool,
+}
+
+/// The rules in this node's own settings.
+#[derive(Debug, Default)]
+struct OwnRules {
+    topics: Vec<TopicRule>,
+    kept_size: usize,
+    queues: Vec<WorkQueueRule>,
 }
 
 impl EdgeRules {
@@ -51,11 +59,11 @@ impl EdgeRules {
     }
 
     pub(super) fn handle_settings(&mut self, context: &mut Context<'_>, rules: &Rules<'_>) {
-        self.own = (
-            rules.topics.to_vec(),
-            rules.kept_size,
-            rules.queues.to_vec(),
-        );
+        self.own = OwnRules {
+            topics: rules.topics.to_vec(),
+            kept_size: rules.kept_size,
+            queues: rules.queues.to_vec(),
+        };
         let topics = &self.hub.with(rules.topics, &self.local);
         context.base.take_rules(&Rules { topics, ..*rules });
     }
@@ -77,7 +85,11 @@ impl EdgeRules {
             .iter()
             .for_each(|it| router.set_group(&groups::name(b"", it), false));
 
-        let (topics, kept_size, queues) = &self.own;
+        let OwnRules {
+            topics,
+            kept_size,
+            queues,
+        } = &self.own;
         context
             .base
             .share_rules(&self.hub.with(topics, &self.local), *kept_size, queues);

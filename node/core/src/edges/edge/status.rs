@@ -77,8 +77,8 @@ impl Edge {
         let queues = base
             .queues()
             .sizes()
-            .filter(|it| it.1 > 0)
-            .map(|it| (Right::Push, it.0.clone()));
+            .filter(|it| it.waiting > 0)
+            .map(|it| (Right::Push, it.queue.clone()));
         let services = base
             .services()
             .offers()

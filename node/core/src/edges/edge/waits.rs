@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
 use super::Edge;
 use super::outboxes::is_outbox;
 use super::sessions::Slot;
@@ -12,6 +10,7 @@ use crate::edges::context::Context;
 use crate::edges::waits::{Lag, Report, merged};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
+use crate::queues::LongestWait;
 use crate::settings::Right;
 use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{Notice, Packet};
@@ -97,7 +96,8 @@ impl Edge {
         }
     }
 
-    fn wait_in_queue(&self, base: &Base, (queue, count, age): (&Bytes, u64, Time)) -> Option<Wait> {
+    fn wait_in_queue(&self, base: &Base, longest: LongestWait<'_>) -> Option<Wait> {
+        let LongestWait { queue, count, age } = longest;
         let (item, slot, is_refused) = match &queue[..] {
             VALUES_OUTBOX => {
                 let is_held = self.keeper.held().next().is_some();

@@ -14,6 +14,7 @@ use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
 use crate::invariants::invariant;
 use crate::mesh::Instance;
+use crate::queues::OutboxEntry;
 use crate::settings::{MAX_KEEP, Right};
 use crate::wire::Stamp;
 use crate::wire::edges::clocks::Era;
@@ -161,7 +162,7 @@ impl Writes {
         let mut names = Vec::new();
         let mut replaced = Vec::new();
         let queues = context.base.queues();
-        for (position, _, task) in queues.outbox(&OUTBOX, self.after) {
+        for OutboxEntry { position, task, .. } in queues.outbox(&OUTBOX, self.after) {
             self.after = position;
             if self.ids.contains(&task.id) {
                 self.is_reordered = true;
@@ -197,7 +198,8 @@ impl Writes {
         }
 
         let mut grown = BTreeSet::new();
-        for (position, ..) in queues.outbox(&OUTBOX, self.committed).take_while(|it| it.1) {
+        let entries = queues.outbox(&OUTBOX, self.committed);
+        for OutboxEntry { position, .. } in entries.take_while(|it| it.is_committed) {
             self.committed = position;
             grown.extend(self.unsent.get(&position).cloned());
         }

@@ -8,6 +8,7 @@ use crate::edges::context::Context;
 use crate::edges::stream::Stream;
 use crate::edges::topics::{Filter, Topics, send_passed};
 use crate::names::Prefixes;
+use crate::pubsub::FlushProgress;
 use crate::wire::edges::Passed;
 
 /// The phase of an uplink session for topics while an edge moves between nodes of the hub.
@@ -77,11 +78,14 @@ impl Handover {
         if matches!(self, Self::Running) && stream.is_moving() {
             *self = Self::Flushing(router.request_flush());
         }
-        if let Self::Flushing(flush) = self
-            && router.has_passed(*flush).ok_or(Broken)?
-            && router.has_published_all(client)
-        {
-            *self = Self::Sending(router.shut_gate(client).ok_or(Broken)?);
+        if let Self::Flushing(flush) = self {
+            match router.flush_progress(*flush) {
+                FlushProgress::Withdrawn => return Err(Broken),
+                FlushProgress::Passed if router.has_published_all(client) => {
+                    *self = Self::Sending(router.shut_gate(client).ok_or(Broken)?);
+                }
+                FlushProgress::Passed | FlushProgress::Waiting => {}
+            }
         }
 
         // Finish the move by telling the edge up to where this node has forwarded messages. That

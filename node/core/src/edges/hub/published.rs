@@ -10,7 +10,7 @@ use super::receivers::Waited;
 use crate::edges::context::Context;
 use crate::edges::timers::{EDGE_REMEMBERED_FOR, PUBLISHED_SWEEP_EVERY};
 use crate::mesh::{Instance, Time};
-use crate::wire::edges::{Notice, Published as Entry};
+use crate::wire::edges::{Notice, OutboxId, Published as Entry};
 
 /// The hub remembers for at most this many edge processes which of their messages it has published.
 /// Beyond that, it forgets the half that has been inactive longest.
@@ -45,12 +45,14 @@ struct Range {
 }
 
 impl Published {
-    pub(super) fn has(&self, rule: &str, (origin, number): (u64, u64)) -> bool {
+    pub(super) fn has(&self, rule: &str, id: OutboxId) -> bool {
+        let (origin, number) = id;
         let range = self.all.get(&(rule.into(), origin));
         range.is_some_and(|it| it.after < number && number <= it.last)
     }
 
-    pub(super) fn note(&mut self, rule: &str, (origin, last): (u64, u64), after: u64, now: Time) {
+    pub(super) fn note(&mut self, rule: &str, id: OutboxId, after: u64, now: Time) {
+        let (origin, last) = id;
         let until = now + EDGE_REMEMBERED_FOR;
         self.add((rule.into(), origin), Range { after, last, until });
         self.changed.insert((rule.into(), origin));

@@ -45,7 +45,7 @@ impl Waits {
     }
 
     pub(super) fn handle_member(&mut self, all: Vec<EdgeWaits>, now: Time) {
-        for (key, node, waits) in all {
+        for EdgeWaits { key, node, waits } in all {
             match waits.is_empty() {
                 true => _ = self.edges.remove(&key),
                 false => _ = self.edges.insert(key, (node, Report::new(waits, now))),
@@ -58,7 +58,11 @@ impl Waits {
         let me = context.base.mesh().me().0;
         let now = context.now;
         let own = self.edges.iter().filter(|it| it.1.0 == me);
-        let own = Vec::from_iter(own.map(|(key, it)| (key.clone(), me, it.1.read(now).collect())));
+        let own = Vec::from_iter(own.map(|(key, it)| EdgeWaits {
+            key: key.clone(),
+            node: me,
+            waits: it.1.read(now).collect(),
+        }));
         if !own.is_empty() {
             let notice = Notice::EdgeWaits(own);
             context.common.members.send(context.base, peer, notice);
@@ -75,7 +79,11 @@ impl Waits {
         if !report.is_empty() {
             self.edges.insert(key.clone(), (edge.instance, report));
         }
-        Some((key, edge.instance, news?))
+        Some(EdgeWaits {
+            key,
+            node: edge.instance,
+            waits: news?,
+        })
     }
 }
 

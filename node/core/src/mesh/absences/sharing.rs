@@ -147,7 +147,8 @@ impl Absences {
     /// this node's disk lists, and `disks` are those of them that had a disk.
     pub(crate) fn note_restart(
         &mut self,
-        (names, disks): (&[String], &BTreeSet<String>),
+        names: &[String],
+        disks: &BTreeSet<String>,
         missing: &[String],
         now: Time,
     ) {

@@ -7,7 +7,7 @@ use bincode::{Decode, Encode};
 
 use super::record::Fate;
 use super::{Absences, Attestation, Stored};
-use crate::mesh::placement::{Distance, Site};
+use crate::mesh::placement::{Distance, Placement, Site};
 use crate::mesh::timers::DATA_LOST_AFTER;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 
@@ -190,7 +190,11 @@ impl Absences {
     ) {
         self.own.note_writes(mesh, holdings.writes);
         let old = &self.own.stated;
-        let (site, reach, is_empty) = mesh.placement();
+        let Placement {
+            site,
+            reach,
+            is_empty,
+        } = mesh.placement();
         let away = self.processes.iter().filter(|it| it.1.away.is_some());
         let away = away.filter(|it| !it.1.record.statement.is_drained);
         let (released, unreleased): (Vec<_>, Vec<_>) =

@@ -148,7 +148,7 @@ impl Absences {
         self.has_recalled
             && self.evidence.vouched.contains(name)
             && others.peek().is_some()
-            && others.all(|it| it.has_recalled() && it.vouches_for(name) == Some(true))
+            && others.all(|it| it.has_recalled() && it.vouches_for(name))
     }
 
     /// Whether `name` is the only absent member that matters: every node that may share copies with
@@ -180,7 +180,8 @@ impl Process {
         self.attestation.as_ref().is_some_and(|it| it.has_recalled)
     }
 
-    fn vouches_for(&self, name: &str) -> Option<bool> {
-        self.attestation.as_ref()?.vouches.get(name).copied()
+    fn vouches_for(&self, name: &str) -> bool {
+        let attestation = self.attestation.as_ref();
+        attestation.is_some_and(|it| it.vouches.get(name) == Some(&true))
     }
 }

@@ -27,23 +27,35 @@ impl Digest {
     }
 }
 
+/// Consecutive messages on the same topic.
+struct Run<'a> {
+    name: &'a [u8],
+    first: Span,
+    last: Span,
+}
+
 /// Calls `each` once for every run of consecutive messages on the same topic. It gets the topic's
 /// name, and the first and the last message of the run.
 pub(crate) fn for_each_topic(messages: &[u8], mut each: impl FnMut(&[u8], Span, Span)) {
-    let mut run: Option<(&[u8], Span, Span)> = None;
+    let mut run: Option<Run<'_>> = None;
     let parsed = for_each_message(messages, 0..messages.len(), WIDEST, |span| {
         let name = name_of(&span, messages);
         match &mut run {
-            Some((same, _, last)) if *same == name => *last = span,
+            Some(run) if run.name == name => run.last = span,
             _ => {
-                if let Some((name, first, last)) = run.replace((name, span, span)) {
+                let next = Run {
+                    name,
+                    first: span,
+                    last: span,
+                };
+                if let Some(Run { name, first, last }) = run.replace(next) {
                     each(name, first, last);
                 }
             }
         }
     });
     invariant("segments contain whole messages", || parsed.is_ok());
-    if let Some((name, first, last)) = run {
+    if let Some(Run { name, first, last }) = run {
         each(name, first, last);
     }
 }

@@ -9,7 +9,7 @@ use foldhash::fast::RandomState;
 use zmesh_zmtp::frames::{Span, message};
 
 use super::digest::{Digest, for_each_topic};
-use super::stamps::{Deletions, OriginStamp};
+use super::stamps::{Deletions, OriginStamp, Revision};
 use crate::invariants::invariant;
 use crate::memory::{PartitionMap, Shrink, TopicName};
 use crate::names::deletes;
@@ -139,24 +139,27 @@ impl Latest {
 
     /// The stamp of a topic's value or deletion, or `None` if subscribers have received neither.
     pub(crate) fn find_stamp(&self, name: &[u8]) -> Option<OriginStamp> {
-        self.find(name).map(|it| it.0)
+        self.find(name).map(|it| it.stamp)
     }
 
-    fn find(&self, name: &[u8]) -> Option<(OriginStamp, u64)> {
-        let known = self.get(name).map(|it| (it.stamp, it.version));
+    fn find(&self, name: &[u8]) -> Option<Revision> {
+        let known = self.get(name).map(|it| Revision {
+            stamp: it.stamp,
+            version: it.version,
+        });
         known.or_else(|| self.deletions.get(name))
     }
 
     /// If the subscribers' value or deletion of a topic has the stamp `from`, lowers that stamp to
     /// `to` and returns `true`.
     pub(crate) fn lower_stamp(&mut self, name: &[u8], from: Stamp, to: Stamp) -> bool {
-        let Some((mut stamp, version)) = self.find(name).filter(|it| it.0.time == from) else {
+        let Some(mut revision) = self.find(name).filter(|it| it.stamp.time == from) else {
             return false;
         };
-        stamp.time = to.min(from);
+        revision.stamp.time = to.min(from);
         match self.topics.get_mut(name) {
-            Some(value) => value.stamp = stamp,
-            None => self.deletions.insert(name, (stamp, version)),
+            Some(value) => value.stamp = revision.stamp,
+            None => self.deletions.insert(name, revision),
         }
         true
     }
@@ -167,7 +170,7 @@ impl Latest {
 
     /// Whether a topic's value was set or deleted after this table had the version `since`.
     pub(crate) fn has_changed(&self, name: &[u8], since: u64) -> bool {
-        self.find(name).is_some_and(|it| it.1 > since)
+        self.find(name).is_some_and(|it| it.version > since)
     }
 
     /// Whether subscribers may have a value with a later stamp than `stamp`, for any topic of a
@@ -189,7 +192,8 @@ impl Latest {
         *highest = stamp.time.max(*highest);
         self.version += 1;
         let Some(digest) = digest else {
-            self.deletions.insert(name, (stamp, self.version));
+            let version = self.version;
+            self.deletions.insert(name, Revision { stamp, version });
             return Some(self.remove(name).map(|it| it.digest));
         };
         let value = Value {

@@ -38,22 +38,30 @@ impl OriginStamp {
     }
 }
 
+/// The stamp of a topic's value or deletion, and the version of the table of last values that it
+/// has led to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Revision {
+    pub(super) stamp: OriginStamp,
+    pub(super) version: u64,
+}
+
 /// Remembers recently deleted topics, so that a late message or page does not bring them back. Each
 /// has the stamp of its deletion, and the version of the table `Latest` at that time.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
-    recent: HashMap<Digest, (OriginStamp, u64), FixedState>,
-    older: HashMap<Digest, (OriginStamp, u64), FixedState>,
+    recent: HashMap<Digest, Revision, FixedState>,
+    older: HashMap<Digest, Revision, FixedState>,
 }
 
 impl Deletions {
-    pub(super) fn get(&self, name: &[u8]) -> Option<(OriginStamp, u64)> {
+    pub(super) fn get(&self, name: &[u8]) -> Option<Revision> {
         let name = Digest::of(name);
         self.recent.get(&name).or(self.older.get(&name)).copied()
     }
 
-    pub(super) fn insert(&mut self, name: &[u8], stamp: (OriginStamp, u64)) {
-        self.recent.insert(Digest::of(name), stamp);
+    pub(super) fn insert(&mut self, name: &[u8], deletion: Revision) {
+        self.recent.insert(Digest::of(name), deletion);
         if self.recent.len() >= DELETIONS {
             self.older = std::mem::take(&mut self.recent);
         }
@@ -82,10 +90,14 @@ mod tests {
     #[test]
     fn the_oldest_deletions_are_forgotten() {
         let mut deletions = Deletions::default();
+        let revision = Revision {
+            stamp: stamp(1, 1),
+            version: 1,
+        };
         for number in 0..2 * DELETIONS {
-            deletions.insert(&number.to_le_bytes(), (stamp(1, 1), 1));
+            deletions.insert(&number.to_le_bytes(), revision);
         }
         let known = [DELETIONS - 1, DELETIONS].map(|it| deletions.get(&it.to_le_bytes()));
-        assert_eq!(known, [None, Some((stamp(1, 1), 1))]);
+        assert_eq!(known, [None, Some(revision)]);
     }
 }

@@ -25,6 +25,13 @@ const MEMO_IDS: usize = 4 << 20;
 /// inline. An allocation for each would double their memory and slow down every search.
 pub(crate) type Prefix = SmallVec<u8, 24>;
 
+/// A change of this node's subscriptions.
+#[derive(Clone, Debug)]
+pub(crate) enum PrefixChange {
+    Added(Prefix),
+    Removed(Prefix),
+}
+
 /// A handle for the set of nodes or clients whose prefixes match a topic. Equal sets have equal
 /// handles. A handle is valid until the index changes or [`PrefixIndex::trim`] is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

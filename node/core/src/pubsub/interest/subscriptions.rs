@@ -11,7 +11,7 @@ use super::Interest;
 use super::absent::{AbsentMembers, Departure};
 use super::expired::ExpiredGroups;
 use super::gaps::Gaps;
-use super::prefixes::Prefix;
+use super::prefixes::PrefixChange;
 use crate::mesh::ClientId;
 use crate::names::groups::GROUP;
 use crate::names::{CLIENT, MAX_PREFIX_BYTES, SYSTEM, is_reserved};
@@ -161,7 +161,7 @@ impl Subscriptions {
     pub(crate) fn hold(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
         if self.interest.hold(prefix, client, context.now) {
             context.nodes.insert(prefix, SELF);
-            self.notify_peers(context, (true, prefix.into()));
+            self.notify_peers(context, PrefixChange::Added(prefix.into()));
         }
         self.check_ready(context);
     }
@@ -171,7 +171,7 @@ impl Subscriptions {
     pub(crate) fn keep(&mut self, context: &mut Context, prefix: &[u8]) {
         if self.interest.keep(prefix) {
             context.nodes.insert(prefix, SELF);
-            self.notify_peers(context, (true, prefix.into()));
+            self.notify_peers(context, PrefixChange::Added(prefix.into()));
         }
     }
 
@@ -183,7 +183,7 @@ impl Subscriptions {
         context.catching_up.end(client, prefix);
         self.interest.forget_prefix(client, prefix);
         let most = most_absent(context, client);
-        self.end(context, (client, most), prefix, Departure::Unsubscribed);
+        self.end(context, client, most, prefix, Departure::Unsubscribed);
     }
 
     /// Removes the subscriptions of all clients, because this node is about to stop. Returns each
@@ -201,7 +201,7 @@ impl Subscriptions {
     pub(crate) fn handle_closed(&mut self, context: &mut Context, client: ClientId) {
         let most = most_absent(context, client);
         for prefix in context.clients.close(client, &mut context.stats) {
-            self.end(context, (client, most), &prefix, Departure::Disconnected);
+            self.end(context, client, most, &prefix, Departure::Disconnected);
         }
         self.interest.forget(client);
     }
@@ -211,11 +211,11 @@ impl Subscriptions {
     pub(crate) fn release(&mut self, context: &mut Context, prefix: &[u8]) {
         if self.interest.release(prefix) {
             context.nodes.remove(prefix, SELF);
-            self.notify_peers(context, (false, prefix.into()));
+            self.notify_peers(context, PrefixChange::Removed(prefix.into()));
         }
     }
 
-    fn notify_peers(&self, context: &mut Context, change: (bool, Prefix)) {
+    fn notify_peers(&self, context: &mut Context, change: PrefixChange) {
         for peer in context.peers.members_mut() {
             if peer
                 .traffic

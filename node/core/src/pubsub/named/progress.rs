@@ -39,11 +39,10 @@ pub(crate) struct Progress {
     is_over: bool,
     /// The stream of the last message that arrived here for the client, and its position in it.
     latest: Option<(OriginStream, Position)>,
-    /// For each segment in the client's queue: its queue position, its stream, and its end there.
-    waiting: VecDeque<(u64, OriginStream, Position)>,
-    /// For each report of refused messages, by its queue position: the last of these messages, like
-    /// an entry of `waiting`.
-    gap_ends: BTreeMap<u64, (u64, OriginStream, Position)>,
+    /// The segments in the client's queue.
+    waiting: VecDeque<Queued>,
+    /// For each report of refused messages, by its queue position: the last of these messages.
+    gap_ends: BTreeMap<u64, Queued>,
     /// The segments that were written to the client's socket and have no TCP ack yet.
     sent: VecDeque<Sent>,
     sent_bytes: usize,
@@ -82,6 +81,20 @@ struct Sent {
     position: Option<(OriginStream, Position)>,
     /// The segment's partition, if its messages are last values.
     values_in: Option<PartitionId>,
+}
+
+/// Where a segment is in the client's queue, and where it ends in its stream.
+#[derive(Debug)]
+struct Queued {
+    at: u64,
+    stream: OriginStream,
+    position: Position,
+}
+
+impl Queued {
+    fn is_in(&self, received: &Positions) -> bool {
+        received.get(self.stream) >= self.position
+    }
 }
 
 impl Progress {
@@ -181,7 +194,11 @@ impl Progress {
     pub(crate) fn queued(&mut self, at: u64, first: Option<u64>) {
         // Stop tracking messages that have left the client's queue: a full queue may drop some.
         self.forget_before(first.unwrap_or(at));
-        let latest = self.latest.map(|(stream, position)| (at, stream, position));
+        let latest = self.latest.map(|(stream, position)| Queued {
+            at,
+            stream,
+            position,
+        });
         self.waiting.extend(latest);
     }
 
@@ -189,7 +206,12 @@ impl Progress {
     /// passed to [`Self::admit`], which would have been at position `at`.
     pub(crate) fn refused(&mut self, gap: u64, at: u64) {
         if let Some((stream, position)) = self.latest {
-            self.gap_ends.insert(gap, (at, stream, position));
+            let end = Queued {
+                at,
+                stream,
+                position,
+            };
+            self.gap_ends.insert(gap, end);
         }
     }
 
@@ -197,10 +219,10 @@ impl Progress {
     /// no other node repeats that report. `None` if other lanes have entries within the gap, which
     /// would count as received, too.
     fn take_gap_end(&mut self, gap: u64) -> Option<(OriginStream, Position)> {
-        let (end, stream, position) = self.gap_ends.remove(&gap)?;
-        let has_messages = self.waiting.front().is_some_and(|(at, ..)| *at < end);
-        let has_gaps = self.gap_ends.range(..end).next().is_some();
-        (!has_messages && !has_gaps).then_some((stream, position))
+        let end = self.gap_ends.remove(&gap)?;
+        let has_messages = self.waiting.front().is_some_and(|it| it.at < end.at);
+        let has_gaps = self.gap_ends.range(..end.at).next().is_some();
+        (!has_messages && !has_gaps).then_some((end.stream, end.position))
     }
 
     /// Stops tracking the messages that the client's queue has refused or dropped, once there are
@@ -208,7 +230,7 @@ impl Progress {
     /// the entry at a position.
     pub(crate) fn compact(&mut self, len: usize, holds: impl Fn(u64) -> bool) {
         if self.waiting.len() > 2 * len {
-            self.waiting.retain(|(at, ..)| holds(*at));
+            self.waiting.retain(|it| holds(it.at));
             self.gap_ends.retain(|at, _| holds(*at));
         }
     }
@@ -236,7 +258,7 @@ impl Progress {
     /// queued or unacked, that takes effect only when the client has received them.
     fn include(&mut self, mut positions: BTreeMap<OriginStream, Position>) {
         let waiting = self.waiting.iter_mut().rev();
-        let waiting = waiting.map(|(_, of, position)| (*of, position));
+        let waiting = waiting.map(|it| (it.stream, &mut it.position));
         let sent = self.sent.iter_mut().rev().flat_map(|it| &mut it.position);
         for (stream, before) in waiting.chain(sent.map(|(of, position)| (*of, position))) {
             if positions.is_empty() {
@@ -257,19 +279,18 @@ impl Progress {
     pub(crate) fn is_received(&mut self, first: u64) -> bool {
         self.forget_before(first);
         let next = self.waiting.front();
-        let next = next.filter(|(at, ..)| *at == first || !self.is_active);
+        let next = next.filter(|it| it.at == first || !self.is_active);
         let end = self.gap_ends.get(&first).or(next);
-        let is_reported =
-            end.is_some_and(|(_, stream, position)| self.received.get(*stream) >= *position);
+        let is_reported = end.is_some_and(|it| it.is_in(&self.received));
         is_reported && !self.is_only_here(Some(first))
     }
 
     /// Whether the entry at position `at` of the client's queue will not be written, because the
     /// client has already received its messages.
     pub(crate) fn will_skip(&self, at: u64) -> bool {
-        let found = self.waiting.binary_search_by_key(&at, |it| it.0).ok();
+        let found = self.waiting.binary_search_by_key(&at, |it| it.at).ok();
         let found = found.and_then(|index| self.waiting.get(index));
-        found.is_some_and(|(_, stream, position)| self.received.get(*stream) >= *position)
+        found.is_some_and(|it| it.is_in(&self.received))
     }
 
     /// At a standby: stops tracking the received messages that wait behind one that the client has
@@ -282,18 +303,16 @@ impl Progress {
     pub(crate) fn take_overtaking(&mut self, now: Time) -> Vec<u64> {
         let received = &self.received;
         let alone_until = self.alone_until;
-        let is_done = |(at, stream, position): &(u64, OriginStream, Position)| {
-            *at >= alone_until && received.get(*stream) >= *position
-        };
+        let is_done = |it: &Queued| it.at >= alone_until && it.is_in(received);
         let mut done = Vec::new();
         let overtaken = self
             .waiting
-            .partition_point(|it| it.0 < self.overtaken_until);
+            .partition_point(|it| it.at < self.overtaken_until);
         let middle = self.waiting.get(overtaken.midpoint(self.waiting.len()));
         let is_due = middle.is_some_and(is_done) || now >= self.searched_at + TICK;
         if self.is_elsewhere && !self.is_active && is_due {
             self.searched_at = now;
-            done.extend(self.waiting.iter().filter(|it| is_done(it)).map(|it| it.0));
+            done.extend(self.waiting.iter().filter(|it| is_done(it)).map(|it| it.at));
             self.waiting.retain(|it| !is_done(it));
         }
         self.overtaken_until = self.overtaken_until.max(done.last().copied().unwrap_or(0));
@@ -310,7 +329,7 @@ impl Progress {
     pub(crate) fn send(&mut self, at: u64, number: u64, segment: Segment, now: Time) -> Segment {
         self.forget_before(at);
         let position = match self.waiting.front() {
-            Some((next, stream, position)) if *next == at => Some((*stream, *position)),
+            Some(next) if next.at == at => Some((next.stream, next.position)),
             _ => None,
         };
         if position.is_some() {
@@ -344,7 +363,7 @@ impl Progress {
     /// one at the previous call. No link delays a message that long, so the delivering node never
     /// got it, and will never report it.
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
-        let waiting = self.waiting.iter().map(|(_, (origin, _), _)| *origin);
+        let waiting = self.waiting.iter().map(|it| it.stream.0);
         let waiting: BTreeSet<Instance> = waiting.collect();
         self.received.retain(|(origin, stream)| {
             stream == StreamId::MARKS || is_here(origin) || waiting.contains(&origin)
@@ -356,17 +375,17 @@ impl Progress {
         }
 
         let passed = self.passed;
-        let missed = self.waiting.iter_mut().take_while(|(at, ..)| *at < passed);
-        missed.for_each(|(.., position)| *position = Position::default());
+        let missed = self.waiting.iter_mut().take_while(|it| it.at < passed);
+        missed.for_each(|it| it.position = Position::default());
         self.gap_ends = self.gap_ends.split_off(&passed);
 
         let mut latest = self.waiting.iter().rev();
-        let received = latest.find(|(_, of, position)| self.received.get(*of) >= *position);
-        self.passed = received.map_or(0, |(at, ..)| *at).max(self.overtaken_until);
+        let received = latest.find(|it| it.is_in(&self.received));
+        self.passed = received.map_or(0, |it| it.at).max(self.overtaken_until);
     }
 
     fn forget_before(&mut self, first: u64) {
-        while self.waiting.front().is_some_and(|(at, ..)| *at < first) {
+        while self.waiting.front().is_some_and(|it| it.at < first) {
             self.waiting.pop_front();
         }
         while let Some(gap) = self.gap_ends.first_entry().filter(|it| *it.key() < first) {

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use crate::invariants::invariant;
 use crate::memory::Shrink;
 use crate::names::MAX_PREFIX_BYTES;
-use crate::pubsub::interest::prefixes::Prefix;
+use crate::pubsub::interest::prefixes::PrefixChange;
 use crate::wire::PartitionSet;
 use crate::wire::pubsub::{Change, RecordAck, Restored};
 
@@ -31,9 +31,9 @@ const MOST_RESTORED: usize = 4096;
 pub(crate) struct Due {
     /// Whether the peer must get a greeting, which lists all subscriptions of this node.
     greeting: bool,
-    /// The unsent changes of this node's subscriptions, oldest first: `true` adds the prefix, and
-    /// `false` removes it. Each raises the version of the subscriptions by one.
-    changes: VecDeque<(bool, Prefix)>,
+    /// The unsent changes of this node's subscriptions, oldest first. Each raises the version of
+    /// the subscriptions by one.
+    changes: VecDeque<PrefixChange>,
     /// If this node has yet to answer the peer's greeting: the version of the peer's subscriptions
     /// in that greeting.
     answer: Option<u64>,
@@ -115,7 +115,7 @@ impl Due {
     /// Schedules a changed subscription for the peer. If more changes wait than there are
     /// subscriptions, the peer gets all subscriptions instead. Returns whether this is the first
     /// waiting change.
-    pub(crate) fn queue_change(&mut self, change: (bool, Prefix), subscriptions: usize) -> bool {
+    pub(crate) fn queue_change(&mut self, change: PrefixChange, subscriptions: usize) -> bool {
         if self.greeting {
             return false;
         }
@@ -148,7 +148,11 @@ impl Due {
         });
         let count = self.changes.len().min(CHANGES_AT_ONCE);
         let changes = self.changes.drain(..count);
-        let changes = changes.map(|(add, it)| (add, it.into_vec())).collect();
+        let changes = changes.map(|change| match change {
+            PrefixChange::Added(prefix) => (true, prefix.into_vec()),
+            PrefixChange::Removed(prefix) => (false, prefix.into_vec()),
+        });
+        let changes = changes.collect();
         self.changes.shrink();
         (count > 0).then(|| (version - self.changes.len() as u64, changes))
     }

@@ -66,13 +66,23 @@ pub(crate) enum Verdict {
     Dropped,
 }
 
+/// How busy the data thread is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum ThreadLoad {
+    /// The driver does not measure this.
+    #[default]
+    Unmeasured,
+    Light,
+    /// The thread is hardly ever idle.
+    Busy,
+}
+
 /// The state for deciding which messages may be dropped for peers behind slow links.
 ///
 /// Invariant: `dropped` is empty between two inputs of the core.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLinks {
-    /// Whether the data thread is hardly ever idle; `None` if the driver does not measure this.
-    is_busy: Option<bool>,
+    load: ThreadLoad,
     /// The ids of this node's clients whose sockets, such as PUB, drop messages while this node
     /// does not read from them.
     lossy: Rc<BTreeSet<u32>>,
@@ -93,7 +103,10 @@ impl SlowLinks {
     }
 
     pub(crate) fn set_busy(&mut self, is_busy: bool) {
-        self.is_busy = Some(is_busy);
+        self.load = match is_busy {
+            true => ThreadLoad::Busy,
+            false => ThreadLoad::Light,
+        };
     }
 
     pub(crate) fn is_lossy(&self, client: ClientId) -> bool {
@@ -118,7 +131,7 @@ impl SlowLinks {
     }
 
     pub(crate) fn is_busy(&self) -> bool {
-        self.is_busy == Some(true)
+        self.load == ThreadLoad::Busy
     }
 
     /// Takes the bookkeeping of a batch that a slow link has just dropped. The caller must stop
@@ -131,8 +144,12 @@ impl SlowLinks {
     /// whose sockets, such as PUB, drop messages under back-pressure. Only a peer with a slow link
     /// needs that list.
     fn pace(&self, with_lossy: bool) -> Option<Pace> {
+        if self.load == ThreadLoad::Unmeasured {
+            return None;
+        }
+
         Some(Pace {
-            is_busy: self.is_busy?,
+            is_busy: self.is_busy(),
             has_slow_link: self.is_any(),
             lossy: match with_lossy {
                 true => Rc::clone(&self.lossy),
@@ -231,7 +248,9 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
             Speed::Certain
         }
         Speed::Slow(_) | Speed::Certain if has_unacked(budget / 8) => peer.traffic.speed,
-        _ if context.slow_links.is_busy != Some(false) || !has_unacked(budget / 2) => Speed::Fast,
+        _ if context.slow_links.load != ThreadLoad::Light || !has_unacked(budget / 2) => {
+            Speed::Fast
+        }
         Speed::Fast => Speed::Congested,
         _ => Speed::Slow(context.now),
     }

@@ -10,6 +10,16 @@ use crate::pubsub::subscribers::receiver::push;
 use crate::wire::edges::Passed;
 use crate::wire::pubsub::FIRST_FLUSH;
 
+/// How far a flush has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FlushProgress {
+    Waiting,
+    /// All living peers have answered.
+    Passed,
+    /// This node is stopping, and has already removed its subscriptions.
+    Withdrawn,
+}
+
 impl Router {
     /// Prepares this node for the move of its edges' subscriptions to other nodes. From now
     /// on, it tracks up to which sequence numbers it has delivered messages, so that the next node
@@ -39,13 +49,15 @@ impl Router {
         *(context.flush).insert(context.flush.map_or(FIRST_FLUSH, |it| it + 1))
     }
 
-    /// Whether all living peers have answered the flush with this id, which
-    /// [`Router::request_flush`] has returned. Returns `None` if this node is stopping, and has
-    /// already removed its subscriptions.
-    pub(crate) fn has_passed(&self, flush: u64) -> Option<bool> {
+    /// The progress of the flush with this id, which [`Router::request_flush`] has returned.
+    pub(crate) fn flush_progress(&self, flush: u64) -> FlushProgress {
         let mut peers = self.context.peers.awaited();
         let has_passed = peers.all(|it| it.traffic.flush.has_passed(flush));
-        (!self.context.clients.is_withdrawn()).then_some(has_passed)
+        match has_passed {
+            _ if self.context.clients.is_withdrawn() => FlushProgress::Withdrawn,
+            true => FlushProgress::Passed,
+            false => FlushProgress::Waiting,
+        }
     }
 
     /// Stops queuing messages for a client that moves to another node. Returns the sequence number

@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
-use super::Router;
+use super::{FlushProgress, Router};
 use crate::mesh::{ClientId, Time};
 use crate::output::{PublishError, Receipt};
 use crate::peers::Sessions;
-use crate::pubsub::DropReason;
 use crate::pubsub::publish::origin::{Acked, Waiting};
 use crate::pubsub::remote::joining::OpenFlush;
+use crate::pubsub::{DropReason, MessageParts};
 
 impl Router {
     /// Routes messages that a client has published. `spans` are the positions of these messages in
@@ -39,19 +39,20 @@ impl Router {
 
     /// Publishes a message for which the client wants an ack. The outcome follows as
     /// `Inner::Published` or `Inner::Unpublished` with the same `id`. `key` is the message's
-    /// idempotency key, and `rest` has the frames after the topic, with their ZMTP headers.
+    /// idempotency key.
     pub fn handle_acked_publish(
         &mut self,
         sessions: &mut Sessions,
         client: ClientId,
         id: Bytes,
         key: u128,
-        (topic, rest): (&[u8], &[u8]),
+        parts: MessageParts<'_>,
         now: Time,
     ) {
         if self.context.at(now).has_stood_still() {
             self.handle_timeout(sessions, now);
         }
+        let (topic, rest) = parts;
         let acked = Acked {
             id,
             key,
@@ -145,7 +146,7 @@ impl Router {
         }
 
         while let Some(flush) = self.members.joining.flush()
-            && self.has_passed(flush.id) != Some(false)
+            && self.flush_progress(flush.id) != FlushProgress::Waiting
             && !self.members.joining.is_paused()
         {
             let count = match self.members.joining.may_be_skipped() {

@@ -26,6 +26,10 @@ pub struct Left {
     pub unacked: BTreeMap<Instance, Amount>,
 }
 
+/// A prefix, the number of connections that subscribe to it, and whether all other nodes know of
+/// that subscription.
+pub type Subscribed<'a> = (&'a [u8], u32, bool);
+
 impl Router {
     /// When [`Router::handle_timeout`] is to be called.
     pub fn next_deadline(&self) -> Time {
@@ -198,9 +202,8 @@ impl Router {
         self.context.publishers.wide_read()
     }
 
-    /// This node's subscriptions. Each item has a prefix, the number of connections that subscribe
-    /// to it, and whether all other nodes know of that subscription.
-    pub fn subscriptions(&self) -> impl Iterator<Item = (&[u8], u32, bool)> {
+    /// This node's subscriptions.
+    pub fn subscriptions(&self) -> impl Iterator<Item = Subscribed<'_>> {
         let interest = self.subscriptions.interest();
         let prefixes = interest
             .prefixes()

@@ -21,6 +21,13 @@ pub(crate) fn is_large(bytes: &Bytes) -> bool {
     bytes.len() > ARENA_BYTES
 }
 
+/// A subscriber that has stopped reading, and the large messages that wait for it.
+struct Stalled {
+    since: Time,
+    id: ClientId,
+    messages: Vec<Bytes>,
+}
+
 /// Chooses which of the subscribers that have stopped reading to disconnect, so that the large
 /// messages waiting for the rest fit into `budget` bytes. Those that stopped earliest go first. A
 /// message that waits for several subscribers counts once.
@@ -30,15 +37,18 @@ pub(super) fn over_budget<'a>(
     now: Time,
 ) -> Vec<ClientId> {
     let stalled = clients.filter(|(_, client)| is_stalled(client, now));
-    let stalled = stalled.map(|(id, client)| (client.read_at(), *id, large_messages(client)));
-    let mut stalled: Vec<(Time, ClientId, Vec<Bytes>)> =
-        stalled.filter(|it| !it.2.is_empty()).collect();
-    stalled.sort_unstable_by_key(|(since, id, _)| (*since, *id));
+    let stalled = stalled.map(|(id, client)| Stalled {
+        since: client.read_at(),
+        id: *id,
+        messages: large_messages(client),
+    });
+    let mut stalled: Vec<Stalled> = stalled.filter(|it| !it.messages.is_empty()).collect();
+    stalled.sort_unstable_by_key(|it| (it.since, it.id));
 
     let mut held = BTreeMap::new();
     let mut total = 0;
     let mut over = Vec::new();
-    for (_, id, messages) in stalled.into_iter().rev() {
+    for Stalled { id, messages, .. } in stalled.into_iter().rev() {
         let messages = messages.iter().map(|it| (it.as_ptr(), it.len()));
         let new: BTreeMap<_, _> = messages.filter(|it| !held.contains_key(&it.0)).collect();
         let bytes: usize = new.values().sum();

@@ -132,20 +132,23 @@ impl Finished {
         let switch = self.switch.filter(|_| origin == PauseCommand::ORIGIN);
         let mut list = Vec::from_iter(switch.map(|it| it.export(age(it.expires_at(), now))));
         let mut ranges = self.ids.from((Instance(origin), number));
-        for (Instance(origin), range, expires_at) in ranges.by_ref().take(most) {
+        for range in ranges.by_ref().take(most) {
+            let origin = range.origin.0;
+            let expires_at = range.used_at;
+            let numbers = range.numbers.into_inner();
             match list.last_mut() {
-                Some(ids) if ids.origin == origin => ids.ranges.push(range.into_inner()),
+                Some(ids) if ids.origin == origin => ids.ranges.push(numbers),
                 _ => list.push(FinishedIds {
                     origin,
                     age_ms: age(expires_at, now).as_millis() as u64,
-                    ranges: vec![range.into_inner()],
+                    ranges: vec![numbers],
                 }),
             }
         }
 
-        let next = ranges.next().map(|(origin, range, _)| TaskId {
-            origin: origin.0,
-            number: *range.start(),
+        let next = ranges.next().map(|range| TaskId {
+            origin: range.origin.0,
+            number: *range.numbers.start(),
         });
         (list, next)
     }

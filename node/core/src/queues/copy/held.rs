@@ -65,8 +65,9 @@ impl Held {
 }
 
 pub(super) fn ranges_of(ids: &Ids) -> impl Iterator<Item = IdRange> {
-    ids.iter().map(|(Instance(origin), range, _)| {
-        let (first, last) = range.into_inner();
+    ids.iter().map(|range| {
+        let origin = range.origin.0;
+        let (first, last) = range.numbers.into_inner();
         IdRange {
             origin,
             first,

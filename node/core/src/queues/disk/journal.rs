@@ -16,7 +16,7 @@ use super::rewrites::Rewrites;
 use super::stored::is_disputed;
 use super::{Replaced, Stored, rows};
 use crate::copies::{Amount, SyncWaiters};
-use crate::disk::{QueueRows, RecentIds, Rows, TaskRow};
+use crate::disk::{QueueRows, RecentIds, Rows, TaskRow, WriteUrgency};
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::{Acks, PeerQueue};
@@ -106,12 +106,16 @@ impl Journal {
         self.synced
     }
 
-    /// `None` if the queues have nothing to write to the disk. Otherwise, whether the write is
-    /// urgent, for example because an ack waits for it.
-    pub(super) fn unsynced(&self) -> Option<bool> {
+    /// How urgently the queues must write changes to the disk.
+    pub(super) fn unsynced(&self) -> WriteUrgency {
         let next = self.batches.next();
-        let is_urgent = next.is_urgent || self.is_behind;
-        (is_urgent || !next.queues.is_empty() || !next.acks.is_empty()).then_some(is_urgent)
+        if next.is_urgent || self.is_behind {
+            WriteUrgency::Urgent
+        } else if next.queues.is_empty() && next.acks.is_empty() {
+            WriteUrgency::Nothing
+        } else {
+            WriteUrgency::Lazy
+        }
     }
 
     /// Notes which disk rows must be written or erased because of a `change` to a copy of the
@@ -374,7 +378,7 @@ impl Journal {
             .is_merged()
             .then(|| self.positions.get_mut(queue)?.next());
         let position = reserved.flatten().unwrap_or_else(|| batch.next_sequence());
-        rows::task_row(store, id, position, (batch.header.clocks, now))
+        rows::task_row(store, id, position, batch.header.clocks, now)
     }
 
     /// Adds a row with the new finished ids of a queue, or replaces all such rows by one row with

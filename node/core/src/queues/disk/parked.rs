@@ -62,7 +62,8 @@ impl Parked {
     pub(in crate::queues) fn add(
         &mut self,
         queue: &Bytes,
-        (store, ids): (&Store, &Deduplication),
+        store: &Store,
+        ids: &Deduplication,
         tasks: &[TaskId],
         now: Time,
     ) {

@@ -14,7 +14,8 @@ pub(in crate::queues) fn task_row(
     store: &Store,
     id: TaskId,
     position: u64,
-    (clocks, now): (Clocks, Time),
+    clocks: Clocks,
+    now: Time,
 ) -> Option<TaskRow> {
     let task = store.get(id)?;
     let notes = store.notes().of(id);

@@ -43,7 +43,7 @@ impl QueueOwner {
         page: &mut Rows,
         now: Time,
     ) -> Option<Cursor> {
-        let times = (page.header.clocks, now);
+        let clocks = page.header.clocks;
         let queues = self
             .queues
             .all()
@@ -62,7 +62,7 @@ impl QueueOwner {
 
             let store = owned.store();
             for (id, task) in store.after(start) {
-                let row = task_row(store, id, task.order.key(), times);
+                let row = task_row(store, id, task.order.key(), clocks, now);
                 let rows = page.queues.entry(name.clone()).or_default();
                 rows.tasks.push(((id.origin, id.number), row));
                 bytes = bytes.saturating_sub(task.body.len() + OVERHEAD_BYTES);
@@ -81,8 +81,10 @@ impl QueueOwner {
     pub(in crate::queues) fn add_backup(
         &mut self,
         context: &mut Context,
-        (queue, mut stored): (&Bytes, QueueRows),
-        (clocks, again): (Clocks, bool),
+        queue: &Bytes,
+        mut stored: QueueRows,
+        clocks: Clocks,
+        again: bool,
         restored: &mut Restored,
     ) -> Option<ChangeSeq> {
         let owned = self.queues.get(queue);

@@ -43,7 +43,8 @@ impl QueueOwner {
         &mut self,
         context: &mut Context,
         from: Instance,
-        (queue, worker): (Bytes, WorkerId),
+        queue: Bytes,
+        worker: WorkerId,
         tasks: Vec<ReportedTask>,
     ) {
         if let Some(owned) = self.queues.get_mut(&queue) {

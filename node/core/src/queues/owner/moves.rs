@@ -36,7 +36,8 @@ impl Moves {
     /// Notes that `pieces` carry the `tasks` of `store`, in the same order and under new ids.
     pub(super) fn note(
         &mut self,
-        (from, to): (&Bytes, &Bytes),
+        from: &Bytes,
+        to: &Bytes,
         store: &Store,
         tasks: &[TaskId],
         pieces: &[Piece],

@@ -116,10 +116,11 @@ impl QueueOwner {
         &self,
         queue: &[u8],
         max: usize,
-        now: (Time, Awake),
+        now: Time,
+        awake: Awake,
     ) -> Vec<RunningTask> {
         let owned = self.queues.get_active(queue);
-        owned.map_or_else(Vec::new, |it| running(it.store(), max, now))
+        owned.map_or_else(Vec::new, |it| running(it.store(), max, now, awake))
     }
 
     /// The dead letters of a queue whose reason contains a text, oldest first. Returns those in a
@@ -140,7 +141,8 @@ impl QueueOwner {
             "" => store.dead(),
             _ => matching().count(),
         };
-        (listed.map(|it| dead_letter(it, now)).collect(), count)
+        let letters = listed.map(|(id, task)| dead_letter(id, task, now));
+        (letters.collect(), count)
     }
 
     /// The dead letter with this id, if the queue has it.
@@ -151,7 +153,7 @@ impl QueueOwner {
         now: Time,
     ) -> Option<DeadTask> {
         let task = self.queues.get_active(name)?.store().get(id)?;
-        (task.state() == State::Dead).then(|| dead_letter((id, task), now))
+        (task.state() == State::Dead).then(|| dead_letter(id, task, now))
     }
 
     /// The queues that this node owns, sorted by name, `max` at most.
@@ -277,7 +279,7 @@ impl QueueOwner {
     }
 }
 
-fn dead_letter((id, task): (TaskId, &Task), now: Time) -> DeadTask {
+fn dead_letter(id: TaskId, task: &Task, now: Time) -> DeadTask {
     DeadTask {
         id,
         attempts: task.attempt.failures(),

@@ -44,6 +44,7 @@ use self::arrival::Arrival;
 pub(super) use self::cancelling::Cancellation;
 use self::chores::Chores;
 use self::commits::Commits;
+pub(in crate::queues) use self::commits::PushedTasks;
 use self::consumers::{Consumers, Lost};
 use self::feed::Feeds;
 use self::handoff::Handoff;
@@ -59,15 +60,13 @@ pub use self::stuck::{BlockedTopic, FailingTask, LongestJob};
 use self::worker_pool::WorkerPool;
 use super::capacity::{Capacity, Intake, NextTask};
 use super::releases::Releases;
-use super::schedule::Watch;
+use super::schedule::{Watch, Watched};
 use crate::mesh::{Awake, Instance, Time, WorkerId};
 use crate::names::groups::GROUP;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{Ids, QueueCopy, State, Store};
-use crate::wire::queues::{
-    AckedTask, Affinity, NewEntry, Piece, Registration, ReportedTask, TaskId,
-};
+use crate::wire::queues::{Affinity, Piece, Registration, ReportedTask, TaskId};
 
 /// A queue at the node that owns it, or that still has to hand it off.
 ///
@@ -169,8 +168,11 @@ impl OwnedQueue {
     }
 
     /// The queue's name, and the state by which the owner schedules the queue's periodic checks.
-    pub(super) fn watch(&mut self) -> (&Bytes, &mut Watch) {
-        (self.copy.name(), &mut self.watch)
+    pub(super) fn watch(&mut self) -> Watched<'_> {
+        Watched {
+            queue: self.copy.name(),
+            watch: &mut self.watch,
+        }
     }
 
     pub(super) fn has_failed_early(&self, id: TaskId) -> bool {
@@ -244,26 +246,25 @@ impl OwnedQueue {
         (self.store().len()).saturating_sub(self.commits.held_by(node))
     }
 
-    /// Adds the tasks that the pusher's node `from` has sent. `after` is the number of that node's
-    /// preceding task. Returns `false`, and adds nothing, if that task has not arrived.
+    /// Adds the tasks that a pusher's node has sent. Returns `false`, and adds nothing, if that
+    /// node's preceding task has not arrived.
     pub(super) fn push(
         &mut self,
         context: &mut Context,
         intake: Option<Intake>,
-        (from, after): (Instance, u64),
-        (mut tasks, acked): (Vec<NewEntry>, &[AckedTask]),
+        mut pushed: PushedTasks<'_>,
     ) -> bool {
         self.note_push(context);
         let commits = &mut self.commits;
         let copy = &mut self.copy;
-        let queue = (&copy.name()[..], copy.content());
-        commits.defer(queue, intake, (from, after), (&mut tasks, acked));
-        commits.push(context, copy, from, after, (tasks, acked))
+        commits.defer(copy.name(), copy.content(), intake, &mut pushed);
+        commits.push(context, copy, pushed)
     }
 
     pub(super) fn ask_deferred(&mut self, context: &mut Context, intake: Option<Intake>) {
-        let queue = (self.copy.name(), self.copy.store());
-        self.commits.ask_deferred(context, queue, intake);
+        let queue = self.copy.name();
+        let store = self.copy.store();
+        self.commits.ask_deferred(context, queue, store, intake);
     }
 
     pub(super) fn note_last(&mut self, from: Instance, number: u64) {

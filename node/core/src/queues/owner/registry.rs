@@ -283,7 +283,7 @@ impl Registry {
                 .get_mut(queue)
                 .expect("a dropped queue is not awake");
             let usage = usage_of(context, owned);
-            self.schedule.count(owned.watch().1, usage);
+            self.schedule.count(owned.watch().watch, usage);
             owned.observe(context);
         }
 
@@ -296,7 +296,7 @@ impl Registry {
         if let Some(owned) = self.queues.get_mut(queue).filter(|it| it.may_rest(context)) {
             let usage = usage_of(context, owned);
             let until = owned.store().next_due();
-            self.schedule.count(owned.watch().1, usage);
+            self.schedule.count(owned.watch().watch, usage);
             self.schedule.rest(owned.watch(), until);
         }
     }

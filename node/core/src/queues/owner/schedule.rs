@@ -29,6 +29,12 @@ pub(super) struct Watch {
     usage: Usage,
 }
 
+/// A queue's name together with its state in the [`Schedule`].
+pub(super) struct Watched<'a> {
+    pub(super) queue: &'a Bytes,
+    pub(super) watch: &'a mut Watch,
+}
+
 /// The bytes of unfinished tasks and of dead letters, in one queue or in all. They count against
 /// the node's memory budgets.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,7 +61,8 @@ impl Schedule {
             .map(|it| it.1.clone())
     }
 
-    pub(super) fn wake(&mut self, (queue, watch): (&Bytes, &mut Watch)) {
+    pub(super) fn wake(&mut self, watched: Watched<'_>) {
+        let Watched { queue, watch } = watched;
         if !std::mem::replace(&mut watch.is_awake, true) {
             self.awake.insert(queue.clone());
             if let Some(at) = watch.alarm.take() {
@@ -65,7 +72,8 @@ impl Schedule {
     }
 
     /// Lets the tick skip an idle queue until the queue changes, or at most until the time `until`.
-    pub(super) fn rest(&mut self, (queue, watch): (&Bytes, &mut Watch), until: Option<Time>) {
+    pub(super) fn rest(&mut self, watched: Watched<'_>, until: Option<Time>) {
+        let Watched { queue, watch } = watched;
         if std::mem::take(&mut watch.is_awake) {
             self.awake.remove(queue);
             self.alarms.extend(until.map(|at| (at, queue.clone())));
@@ -79,9 +87,10 @@ impl Schedule {
         self.usage.dead_bytes = self.usage.dead_bytes + new.dead_bytes - old.dead_bytes;
     }
 
-    pub(super) fn remove(&mut self, (queue, watch): (&Bytes, &mut Watch)) {
-        self.count(watch, Usage::default());
-        self.wake((queue, watch));
+    pub(super) fn remove(&mut self, watched: Watched<'_>) {
+        let queue = watched.queue;
+        self.count(watched.watch, Usage::default());
+        self.wake(watched);
         self.awake.remove(queue);
     }
 }

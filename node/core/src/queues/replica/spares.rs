@@ -253,7 +253,7 @@ impl Spare {
                 }
 
                 if *parks {
-                    context.park(queue, (&copy.store, &ids.deduplication), &moved);
+                    context.park(queue, &copy.store, &ids.deduplication, &moved);
                 }
                 copy.apply(&Change::Gone(tasks), context.now);
 

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use super::Workers;
+use super::relayed::Route;
 use super::reports::{WorkerKey, send_failed, send_holding};
 use crate::mesh::{ClientId, Instance, Mesh, WorkerId};
 use crate::names::groups::GROUP;
@@ -83,15 +84,21 @@ impl Workers {
         let sibling = worker.siblings().last();
         if let Some((node, worker)) = sibling.filter(|(node, _)| context.mesh.live().contains(node))
         {
-            self.unmatched.add(context, &by, ended.clone(), true);
-            self.relay
-                .send(context, (node, by, Some(worker)), vec![ended]);
+            self.unmatched
+                .add(context, &by, task, ended.1.clone(), true);
+            let route = Route {
+                to: node,
+                by,
+                worker: Some(worker),
+            };
+            self.relay.send(context, route, vec![ended]);
         } else if let Some(holder) = self.holder_of(&ended) {
             // Apply the report to the other local connection that has the task. A socket can
             // connect to one node twice, through different host names.
             self.apply_report(context, holder, task, &ended.1);
         } else {
-            self.unmatched.add(context, &by, ended.clone(), false);
+            self.unmatched
+                .add(context, &by, task, ended.1.clone(), false);
             relay::send_to_all(self, context, &by, &[ended]);
         }
     }
@@ -211,6 +218,7 @@ impl Pattern for Workers {
         worker: Option<ClientId>,
         tasks: Vec<Self::Report>,
     ) {
-        self.relay.send(context, (to, by.clone(), worker), tasks);
+        let by = by.clone();
+        self.relay.send(context, Route { to, by, worker }, tasks);
     }
 }

@@ -16,16 +16,22 @@ use crate::workers::relay::{Recent, Reporter};
 /// Reports beyond this limit are dropped, so their tasks may be redelivered.
 const MAX_WAITING: usize = 100_000;
 
-/// Identifies a batch of workers' reports to forward: the destination node, the connection over
-/// which the worker sent the reports, and the worker's connection at the destination, if known.
-type Key = (Instance, Reporter, Option<ClientId>);
+/// The way of a batch of workers' reports to forward.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Route {
+    pub(super) to: Instance,
+    /// The connection over which the worker sent the reports.
+    pub(super) by: Reporter,
+    /// The worker's connection at the destination, if known.
+    pub(super) worker: Option<ClientId>,
+}
 
 /// Forwards the reports that workers send to this node about tasks that they got from another node.
 ///
 /// **Invariant:** at most [`MAX_WAITING`] reports wait to be forwarded.
 #[derive(Debug, Default)]
 pub(super) struct Relay {
-    waiting: BTreeMap<Key, Vec<(ReportedTask, Outcome)>>,
+    waiting: BTreeMap<Route, Vec<(ReportedTask, Outcome)>>,
     /// The number of workers' reports that wait to be forwarded, summed over all destination nodes.
     count: usize,
     /// The most recent forwarded reports that a task is done. They are resent when a new session to
@@ -45,14 +51,14 @@ impl Relay {
     pub(super) fn send(
         &mut self,
         context: &mut Context,
-        key: Key,
+        route: Route,
         tasks: Vec<(ReportedTask, Outcome)>,
     ) {
         let count = tasks.len().min(MAX_WAITING.saturating_sub(self.count));
-        context.wake_link(key.0);
+        context.wake_link(route.to);
         if count > 0 {
             self.count += count;
-            let waiting = self.waiting.entry(key).or_default();
+            let waiting = self.waiting.entry(route).or_default();
             waiting.extend(tasks.into_iter().take(count));
         }
     }
@@ -83,23 +89,32 @@ impl Relay {
     /// with the previous session to it.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         for (by, task) in self.done.for_peer(peer) {
-            self.send(context, (peer, by, None), vec![(task, Outcome::Done)]);
+            let route = Route {
+                to: peer,
+                by,
+                worker: None,
+            };
+            self.send(context, route, vec![(task, Outcome::Done)]);
         }
     }
 
     pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
         let at = (Instance(0), ClientId(0));
         let scope = None;
-        let first = (to, Reporter { at, scope }, None);
-        let (key, _) = self.waiting.range(first..).next()?;
-        let key = (key.0 == to).then(|| key.clone())?;
-        let tasks = self.waiting.remove(&key)?;
+        let first = Route {
+            to,
+            by: Reporter { at, scope },
+            worker: None,
+        };
+        let (route, _) = self.waiting.range(first..).next()?;
+        let route = (route.to == to).then(|| route.clone())?;
+        let tasks = self.waiting.remove(&route)?;
         self.count -= tasks.len();
         invariant("the waiting outcomes are counted and limited", || {
             self.waiting.is_empty() == (self.count == 0) && self.count <= MAX_WAITING
         });
 
-        let (_, by, worker) = key;
+        let Route { by, worker, .. } = route;
         let at = by.at;
         let relayed = match by.scope {
             None => Relayed::Ended { at, worker, tasks },
@@ -115,7 +130,7 @@ impl Relay {
 
     /// Drops the workers' reports that wait to be forwarded to nodes that are not in `live`.
     pub(super) fn keep_nodes(&mut self, live: &HashSet<Instance>) {
-        self.waiting.retain(|(node, ..), _| live.contains(node));
+        self.waiting.retain(|route, _| live.contains(&route.to));
         self.count = self.waiting.values().map(Vec::len).sum();
     }
 }

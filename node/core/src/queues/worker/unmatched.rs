@@ -50,7 +50,8 @@ impl Unmatched {
         &mut self,
         context: &mut Context,
         by: &Reporter,
-        (task, outcome): (ReportedTask, Outcome),
+        task: ReportedTask,
+        outcome: Outcome,
         at_sibling: bool,
     ) {
         let key = (by.at.1, task.id);

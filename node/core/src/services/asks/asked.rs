@@ -212,7 +212,7 @@ impl Asked {
         let waiting = pending.iter().filter_map(|(name, since)| {
             let last = self.services.get(*name).map_or(*since, |it| it.last);
             let waited = now.saturating_sub(last.max(*since));
-            (waited >= WITHOUT_REPLY.1).then(|| Failing {
+            (waited >= WITHOUT_REPLY.time).then(|| Failing {
                 name: (*name).clone(),
                 trouble: Trouble::Down(waited),
                 code: Code::NoWorker,

@@ -9,14 +9,27 @@ use crate::services::timers::{
 };
 use crate::wire::services::Code;
 
+/// How many failures in a row, over how much time, show that a service is down.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Threshold {
+    pub(super) count: u32,
+    pub(super) time: Time,
+}
+
 /// A service counts as down after this many requests in a row without a reply, over at least this
 /// time. The short outage of a deployment or of a node's death stays below one of the two
 /// thresholds.
-pub(super) const WITHOUT_REPLY: (u32, Time) = (3, DOWN_WITHOUT_REPLY_AFTER);
+pub(super) const WITHOUT_REPLY: Threshold = Threshold {
+    count: 3,
+    time: DOWN_WITHOUT_REPLY_AFTER,
+};
 
 /// A service is down when its workers fail this many requests in a row, over at least this time.
 /// The limit is high, because one client with bad input also causes failures.
-pub(super) const FAILED: (u32, Time) = (20, DOWN_WITHOUT_SUCCESS_AFTER);
+pub(super) const FAILED: Threshold = Threshold {
+    count: 20,
+    time: DOWN_WITHOUT_SUCCESS_AFTER,
+};
 
 /// A service whose requests from this node fail.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,10 +81,10 @@ impl Streak {
         now.saturating_sub(self.last) < hold(self.longest_gap)
     }
 
-    /// Returns [`Trouble::Down`] if the streak has at least `count` failures that span at least
-    /// `time`, and the last failure is recent.
-    pub(super) fn down(&self, (count, time): (u32, Time), now: Time) -> Option<Trouble> {
-        let is_down = self.count >= count && self.last - self.first >= time;
+    /// Returns [`Trouble::Down`] if the streak has reached the `threshold`, and the last failure is
+    /// recent.
+    pub(super) fn down(&self, threshold: Threshold, now: Time) -> Option<Trouble> {
+        let is_down = self.count >= threshold.count && self.last - self.first >= threshold.time;
         (is_down && self.is_current(now)).then(|| Trouble::Down(now.saturating_sub(self.first)))
     }
 }

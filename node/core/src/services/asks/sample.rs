@@ -14,14 +14,27 @@ use crate::wire::services::Code;
 /// chance.
 const MIN_REQUESTS: u64 = 100;
 
+/// Which fraction of the recent requests, and how many of them, must fail for a report.
+#[derive(Clone, Copy, Debug)]
+struct Threshold {
+    share: f64,
+    count: u64,
+}
+
 /// A service is reported as partly failing if more than this fraction of its recent requests, and
 /// at least this many, got no answer from a worker.
-const WITHOUT_REPLY: (f64, u64) = (0.01, 5);
+const WITHOUT_REPLY: Threshold = Threshold {
+    share: 0.01,
+    count: 5,
+};
 
 /// A service is reported as partly failing if more than this fraction of its recent requests, and
 /// at least this many, failed for any reason. The fraction is high, because healthy workers also
 /// fail invalid requests.
-const FAILED: (f64, u64) = (0.25, 10);
+const FAILED: Threshold = Threshold {
+    share: 0.25,
+    count: 10,
+};
 
 /// The counts of a service's recent requests and failures, with one entry for each second in which
 /// a request has ended, the latest first.
@@ -66,8 +79,8 @@ impl Sample {
         is_excessive.then(|| self.share(|it| it.failed, now))
     }
 
-    fn exceeds(&self, of: fn(&Second) -> u32, (share, least): (f64, u64), now: Time) -> bool {
-        if self.sum(of, now) < least || self.share(of, now) <= share {
+    fn exceeds(&self, of: fn(&Second) -> u32, threshold: Threshold, now: Time) -> bool {
+        if self.sum(of, now) < threshold.count || self.share(of, now) <= threshold.share {
             return false;
         }
         // The service counts as failing for a while after its last failure, and for longer if its

@@ -25,13 +25,21 @@ impl PooledWorker {
 #[derive(Debug, Default)]
 pub(super) struct WorkerPool {
     workers: BTreeMap<WorkerId, PooledWorker>,
-    /// The workers with free credit, by node, in the order in which they are picked: fewest
-    /// requests in flight first, and then the longest wait for a request.
-    free: BTreeMap<Instance, BTreeSet<(u32, u64, ClientId)>>,
+    /// The workers with free credit, by node, in the order in which they are picked.
+    free: BTreeMap<Instance, BTreeSet<Rank>>,
     /// The workers that have got more requests than their credit. The excess waits at their nodes.
     overbooked: BTreeSet<WorkerId>,
     outstanding: usize,
     picked: u64,
+}
+
+/// Orders a node's workers: fewest requests in flight first, and then the longest wait for a
+/// request.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    outstanding: u32,
+    picked: u64,
+    client: ClientId,
 }
 
 impl WorkerPool {
@@ -139,9 +147,8 @@ impl WorkerPool {
     ) -> Option<WorkerId> {
         let nodes = self.free.iter().filter(|(node, _)| takes(**node));
         let firsts = nodes.filter_map(|(node, free)| Some((*node, free.first()?)));
-        let best =
-            firsts.min_by_key(|(node, (busy, picked, _))| (*busy, *node != requester, *picked));
-        let worker = best.map(|(node, (_, _, client))| (node, *client))?;
+        let best = firsts.min_by_key(|(node, it)| (it.outstanding, *node != requester, it.picked));
+        let worker = best.map(|(node, rank)| (node, rank.client))?;
         self.picked += 1;
         let picked = self.picked;
         self.change(worker, |state| {
@@ -155,7 +162,11 @@ impl WorkerPool {
         let Some(state) = self.workers.get_mut(&(node, client)) else {
             return;
         };
-        let rank = |state: &PooledWorker| (state.outstanding(), state.picked, client);
+        let rank = |state: &PooledWorker| Rank {
+            outstanding: state.outstanding(),
+            picked: state.picked,
+            client,
+        };
         let free = self.free.entry(node).or_default();
         free.remove(&rank(state));
         self.outstanding -= state.outstanding() as usize;

@@ -9,8 +9,23 @@ use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
 use crate::wire::services::Message;
 
-/// Identifies a registration: the service's owner, the service's name, and the worker at this node.
-type Served = (Instance, Bytes, ClientId);
+/// Identifies the registration of a worker at this node with a service's owner.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Served {
+    pub(super) owner: Instance,
+    pub(super) service: Bytes,
+    pub(super) worker: ClientId,
+}
+
+impl Served {
+    pub(super) fn new(owner: Instance, service: Bytes, worker: ClientId) -> Self {
+        Self {
+            owner,
+            service,
+            worker,
+        }
+    }
+}
 
 /// Changes in the free credit of this node's workers that are not yet reported to the services'
 /// owners. A report is sent only when no other message waits for the link, so that it covers many
@@ -37,7 +52,7 @@ impl FreeCredit {
             return;
         }
         let owner = state.owner;
-        let served = (state.owner, service.clone(), worker);
+        let served = Served::new(owner, service.clone(), worker);
         if owner == context.me {
             context.send(owner, message(served, 1));
         } else if context.mesh.live().contains(&owner) {
@@ -52,7 +67,7 @@ impl FreeCredit {
     /// Schedules a report of a worker's free credit to the service's owner, because the worker has
     /// got a request that the owner did not assign.
     pub(super) fn note_used(&mut self, context: &mut Context, served: Served) {
-        let owner = served.0;
+        let owner = served.owner;
         if self.used.insert(served) {
             context.wake_link(owner);
         }
@@ -61,8 +76,9 @@ impl FreeCredit {
     /// Removes and returns the next worker whose free credit must be reported to `owner`, because
     /// the worker has got a request that `owner` did not assign.
     pub(super) fn take_used(&mut self, owner: Instance) -> Option<Served> {
-        let next = self.used.range((owner, Bytes::new(), ClientId(0))..).next();
-        let served = next.filter(|it| it.0 == owner)?.clone();
+        let first = Served::new(owner, Bytes::new(), ClientId(0));
+        let next = self.used.range(first..).next();
+        let served = next.filter(|it| it.owner == owner)?.clone();
         self.used.take(&served)
     }
 
@@ -75,15 +91,15 @@ impl FreeCredit {
         owner: Instance,
         service: &Bytes,
     ) -> Option<ClientId> {
-        let next = self
-            .used
-            .range((owner, service.clone(), ClientId(0))..)
-            .next();
-        let served = next.filter(|it| it.0 == owner && it.1 == service)?.clone();
+        let first = Served::new(owner, service.clone(), ClientId(0));
+        let next = self.used.range(first..).next();
+        let served = next
+            .filter(|it| it.owner == owner && it.service == service)?
+            .clone();
         if let Some(count) = self.done.remove(&served) {
             context.send(owner, message(served.clone(), count));
         }
-        self.used.take(&served).map(|it| it.2)
+        self.used.take(&served).map(|it| it.worker)
     }
 
     pub(super) fn remove(&mut self, served: &Served) {
@@ -98,18 +114,18 @@ impl FreeCredit {
 
     /// Takes the next message that tells `owner` how much credit a worker of this node has freed.
     pub(super) fn take(&mut self, owner: Instance) -> Option<Message> {
-        let first = (owner, Bytes::new(), ClientId(0));
+        let first = Served::new(owner, Bytes::new(), ClientId(0));
         let (served, _) = self.done.range(first..).next()?;
-        let served = (served.0 == owner).then(|| served.clone())?;
+        let served = (served.owner == owner).then(|| served.clone())?;
         let count = self.done.remove(&served)?;
         Some(message(served, count))
     }
 }
 
-fn message((_, service, worker): Served, count: u32) -> Message {
+fn message(served: Served, count: u32) -> Message {
     Message::Room {
-        service,
-        worker,
+        service: served.service,
+        worker: served.worker,
         count,
     }
 }

@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 
+use super::credit::Served;
 use super::{Queued, Work, Workers};
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
@@ -159,8 +160,8 @@ impl Workers {
             let registration = served.registration(client, service);
             context.send(owner, Message::Registration(registration));
         } else {
-            self.free
-                .note_used(context, (owner, service.clone(), client));
+            let used = Served::new(owner, service.clone(), client);
+            self.free.note_used(context, used);
         }
     }
 }

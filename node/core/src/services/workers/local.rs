@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use super::credit::Served;
 use super::{Queued, Service, Workers};
 use crate::invariants::invariant;
 use crate::memory::compact;
@@ -138,7 +139,7 @@ impl Workers {
     ) {
         let served = self.service(client, service).expect("it was picked");
         served.queue.push_back(request);
-        let used = (served.owner, service.clone(), client);
+        let used = Served::new(served.owner, service.clone(), client);
         self.hand_over(context, client, service);
         self.free.note_used(context, used);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::credit::FreeCredit;
+use super::credit::{FreeCredit, Served};
 use super::{Workers, deregistration};
 use crate::command::MAX_CREDIT;
 use crate::mesh::Instance;
@@ -33,7 +33,7 @@ impl Workers {
     pub(in crate::services) fn handle_topology(&mut self, context: &mut Context) {
         self.close_gates(context);
         let live = context.mesh.live();
-        self.free.retain(|(owner, ..)| live.contains(owner));
+        self.free.retain(|it| live.contains(&it.owner));
         self.pools.keep_nodes(|node| live.contains(&node));
 
         for (client, worker) in &mut self.workers {
@@ -43,7 +43,8 @@ impl Workers {
                     continue;
                 }
                 let before = std::mem::replace(&mut served.owner, owner);
-                self.free.remove(&(before, service.clone(), *client));
+                self.free
+                    .remove(&Served::new(before, service.clone(), *client));
                 context.send(before, deregistration(*client, service));
                 if !self.is_retiring {
                     let registration = served.registration(*client, service);
@@ -87,7 +88,7 @@ impl Workers {
     fn registrations(&mut self, owner: Instance) -> Message {
         // Drop the unsent reports of freed credit for this owner. The registrations include that
         // credit, so the owner would count it twice.
-        self.free.retain(|(of, ..)| *of != owner);
+        self.free.retain(|it| it.owner != owner);
         let mut registrations = Vec::new();
         for (client, worker) in self.workers.iter_mut().filter(|_| !self.is_retiring) {
             let served = worker
@@ -110,9 +111,10 @@ impl Workers {
         match links.take_due_registrations(owner) {
             true => Some(self.registrations(owner)),
             false => self.free.take(owner).or_else(|| {
-                let (_, service, client) = self.free.take_used(owner)?;
-                let served = self.service(client, &service)?;
-                Some(Message::Registration(served.registration(client, &service)))
+                let used = self.free.take_used(owner)?;
+                let served = self.service(used.worker, &used.service)?;
+                let registration = served.registration(used.worker, &used.service);
+                Some(Message::Registration(registration))
             }),
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use super::Store;
-use super::changed::{Changed, Unwritten, Written};
+use super::changed::{Changed, NextChanges, Unwritten, Written};
 use super::rows::topic_rows;
 use crate::disk::{Clocks, EntryRow, KeyRow, PartitionRows, TopicRows};
 use crate::memory::TopicName;
@@ -121,7 +121,11 @@ impl Store {
         let mut last = None;
         let weight = if is_moving { MOVING_WEIGHT } else { 1 };
         while batch.room > 0
-            && let Some((partition, rest, name)) = changed.take_next()
+            && let Some(NextChanges {
+                partition,
+                rest,
+                name,
+            }) = changed.take_next()
         {
             let skipped = match last.as_ref().zip(name.as_ref()) {
                 Some((last, name)) => self.names_between(last, name),
@@ -248,11 +252,11 @@ fn bytes_of(row: &EntryRow) -> usize {
 /// last remaining row, or `None` if no row was removed.
 fn truncate(rows: &mut TopicRows, mut bytes: usize) -> Option<Stamp> {
     let last = rows.entries.windows(2).position(|pair| {
-        let ((stamp, ..), row) = &pair[0];
-        let ((next, ..), _) = &pair[1];
+        let (rank, row) = &pair[0];
+        let (next, _) = &pair[1];
         bytes = bytes.saturating_sub(bytes_of(row));
-        bytes == 0 && stamp < next && *stamp > row.forgotten
+        bytes == 0 && rank.stamp < next.stamp && rank.stamp > row.forgotten
     })?;
     rows.entries.truncate(last + 1);
-    Some(rows.entries[last].0.0)
+    Some(rows.entries[last].0.stamp)
 }

@@ -68,6 +68,15 @@ impl Unwritten {
     }
 }
 
+/// The changes of the partition whose turn it is to be written to the disk.
+pub(super) struct NextChanges {
+    pub(super) partition: PartitionId,
+    pub(super) rest: Unwritten,
+    /// The next topic to write, or `None` if all the partition's topics must be written now. They
+    /// must once a peer has waited a whole pass through the names for its copy to be written.
+    pub(super) name: Option<TopicName>,
+}
+
 impl Changed {
     pub(super) fn is_empty(&self) -> bool {
         self.partitions.is_empty()
@@ -178,10 +187,8 @@ impl Changed {
     }
 
     /// Takes the changes of the partition whose topic is the next to be written to the disk, in the
-    /// order of names. Also returns that topic's name, or `None` if all the partition's topics must
-    /// be written now. They must once a peer has waited a whole pass through the names for its copy
-    /// to be written.
-    pub(super) fn take_next(&mut self) -> Option<(PartitionId, Unwritten, Option<TopicName>)> {
+    /// order of names.
+    pub(super) fn take_next(&mut self) -> Option<NextChanges> {
         while let Some(partition) = self.unplaced.pop_first() {
             self.place(partition);
         }
@@ -193,7 +200,11 @@ impl Changed {
         let mut it = self.partitions.remove(&partition).expect("it is listed");
         let (round, name) = it.head.take().expect("it was placed");
         let is_overdue = it.merged_in.is_some_and(|since| round > since + 1);
-        Some((partition, it, (!is_overdue).then_some(name)))
+        Some(NextChanges {
+            partition,
+            rest: it,
+            name: (!is_overdue).then_some(name),
+        })
     }
 
     /// Queues the rest of a partition's changes again, after some were added to a disk batch.

@@ -285,8 +285,11 @@ impl Store {
 impl PartitionCopy {
     pub(super) fn highest(&self, now: Time) -> Vec<FinishedIds> {
         let all = self.numbers.iter();
-        all.map(|it| FinishedIds::highest(it.0, MessageSeq::new(*it.1.end()), age_ms(it.2, now)))
-            .collect()
+        all.map(|range| {
+            let last = MessageSeq::new(*range.numbers.end());
+            FinishedIds::highest(range.origin, last, age_ms(range.used_at, now))
+        })
+        .collect()
     }
 }
 

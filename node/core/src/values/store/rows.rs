@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::merging::parts;
 use super::{PartitionCopy, Precedence, Store, clock};
 use crate::disk::{
-    Clocks, EntryRow, FinishedRow, KeyRow, PartitionRows, SeenRow, TopicRows, millis,
+    Clocks, EntryRow, FinishedRow, KeyRow, PartitionRows, Rank, SeenRow, TopicRows, millis,
 };
 use crate::mesh::{Instance, Time};
 use crate::values::topic::{self, Topic};
@@ -41,7 +41,11 @@ impl Store {
             Some(KeyRow {
                 partition,
                 key,
-                rank: (it.stamp, it.id.0.0, it.id.1),
+                rank: Rank {
+                    stamp: it.stamp,
+                    origin: it.id.0.0,
+                    number: it.id.1,
+                },
                 at: before(clocks.elapsed, it.at, now),
                 follows: it.displaced,
             })
@@ -54,7 +58,8 @@ impl Store {
     pub(in crate::values) fn restore(
         &mut self,
         partition: PartitionId,
-        (rows, keys): (PartitionRows, Vec<KeyRow>),
+        rows: PartitionRows,
+        keys: Vec<KeyRow>,
         clocks: Clocks,
         now: Time,
     ) {
@@ -70,9 +75,9 @@ impl Store {
         let new_keys = self.keys.new.take();
         let key = |row: KeyRow| Key {
             key: row.key,
-            origin: Instance(row.rank.1),
-            number: row.rank.2,
-            stamp: row.rank.0,
+            origin: Instance(row.rank.origin),
+            number: row.rank.number,
+            stamp: row.rank.stamp,
             age_ms: clocks.elapsed.saturating_sub(row.at),
             follows: row.follows,
         };
@@ -158,10 +163,19 @@ pub(super) fn topic_rows(
         fingerprint: topic.fingerprint,
     };
 
-    let rank = |it: &topic::Entry| (it.stamp, it.origin.0, it.number);
+    let rank = |it: &topic::Entry| Rank {
+        stamp: it.stamp,
+        origin: it.origin.0,
+        number: it.number,
+    };
     let Some(first) = topic.all().next() else {
         let stay_from = None;
-        let entries = vec![((Stamp::ZERO, 0, MessageSeq::ZERO), row(None))];
+        let lowest = Rank {
+            stamp: Stamp::ZERO,
+            origin: 0,
+            number: MessageSeq::ZERO,
+        };
+        let entries = vec![(lowest, row(None))];
         return TopicRows { stay_from, entries };
     };
 
@@ -196,14 +210,12 @@ pub(in crate::values) fn topic_entries(
         last.map_or((Stamp::ZERO, (0, 0)), |it| (it.forgotten, it.touched_at));
     let fingerprint = Appended(last.map(|it| it.fingerprint).unwrap_or_default());
     let entries = rows.entries.into_iter();
-    let entries = entries.filter_map(|((stamp, origin, number), row)| {
-        let origin = Instance(origin);
-        let message = row.message?.into();
+    let entries = entries.filter_map(|(rank, row)| {
         Some(StoredEntry {
-            origin,
-            number,
-            stamp,
-            message,
+            origin: Instance(rank.origin),
+            number: rank.number,
+            stamp: rank.stamp,
+            message: row.message?.into(),
         })
     });
 

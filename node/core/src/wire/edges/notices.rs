@@ -115,9 +115,15 @@ pub(crate) struct Published {
     pub(crate) left: Time,
 }
 
-/// Statistics on the data that waits for one edge's uplink: `((edge's name, client rule's name),
-/// instance of the hub's node, statistics)`.
-pub(crate) type EdgeWaits = ((String, String), u64, Vec<Wait>);
+/// Statistics on the data that waits for one edge's uplink.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct EdgeWaits {
+    /// The names of the edge and of its client rule.
+    pub(crate) key: (String, String),
+    /// The instance of the hub's node.
+    pub(crate) node: u64,
+    pub(crate) waits: Vec<Wait>,
+}
 
 /// One part of the state that each node of an edge shares with the edge's other nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::{ReportedTask, TaskId};
 use crate::mesh::{ClientId, Time, WorkerId};
 use crate::settings::Scope;
+use crate::wire::edges::OutboxId;
 
 /// The idempotency key and the delay of a task whose pusher wants an ack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -80,7 +81,8 @@ impl TaskId {
     /// Workers see only the hash, so a malicious edge cannot learn the origin of another edge's
     /// ids. With that origin, it could push tasks under the other edge's future ids, and the hub
     /// would drop the real tasks as duplicates.
-    pub(crate) fn of_edge((origin, number): (u64, u64)) -> Self {
+    pub(crate) fn of_edge(id: OutboxId) -> Self {
+        let (origin, number) = id;
         let hash = blake3::derive_key("zmesh v1 origin of an edge", &origin.to_le_bytes());
         let origin = hash[..7]
             .iter()

@@ -28,7 +28,11 @@ impl TaskId {
     /// Formats the id as the text that a worker gets. The redelivery `mark` is appended after a
     /// dot, unless it is 0.
     pub fn shown(self, mark: u8) -> String {
-        id::show((self.origin, self.number, Attempts(mark).mark()))
+        id::show(id::Fields {
+            node: self.origin,
+            number: self.number,
+            attempt: Attempts(mark).mark(),
+        })
     }
 
     /// Parses the text from [`TaskId::shown`], with or without the redelivery mark.
@@ -38,7 +42,11 @@ impl TaskId {
 
     /// Like [`TaskId::parse`], but also returns the redelivery mark.
     pub(crate) fn parse_reported(text: &[u8]) -> Option<ReportedTask> {
-        let (origin, number, mark) = id::parse(text)?;
+        let id::Fields {
+            node: origin,
+            number,
+            attempt: mark,
+        } = id::parse(text)?;
         let id = Self { origin, number };
         Some(ReportedTask { id, mark })
     }

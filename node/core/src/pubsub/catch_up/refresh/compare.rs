@@ -249,8 +249,9 @@ pub(crate) fn handle_page(
     let mut current = PartitionSet::default();
     for partition in read.iter() {
         let stored = partitions.remove(&partition).unwrap_or_default();
-        let place = (partition, pruned.contains(&partition));
-        let ([lost, expired], evicted) = lost::values(context, place, &request.prefix, &stored);
+        let is_pruned = pruned.contains(&partition);
+        let ([lost, expired], evicted) =
+            lost::values(context, partition, is_pruned, &request.prefix, &stored);
         let deleted = lost::deletions(context, partition, &stored);
         match pass.compare(
             context,

@@ -18,7 +18,8 @@ use crate::wire::{PartitionId, Stamp};
 /// exist at another owner that is cut off.
 pub(super) fn values(
     context: &mut Context,
-    (partition, is_pruned): (PartitionId, bool),
+    partition: PartitionId,
+    is_pruned: bool,
     prefix: &[u8],
     page: &PageTopics,
 ) -> ([PageTopics; 2], Vec<Vec<u8>>) {

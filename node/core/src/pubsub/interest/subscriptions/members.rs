@@ -66,7 +66,8 @@ impl Subscriptions {
     pub(super) fn end(
         &mut self,
         context: &mut Context,
-        (client, most): (ClientId, usize),
+        client: ClientId,
+        most: usize,
         prefix: &[u8],
         how: Departure,
     ) {

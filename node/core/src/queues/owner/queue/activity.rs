@@ -15,12 +15,20 @@ pub(in crate::queues::owner) struct Activity {
     attended_at: Awake,
     /// Whether the queue had a worker at the last call of [`Activity::observe`].
     is_attended: bool,
-    /// Whether any worker that has registered for the queue acks its tasks. `None` until a worker
-    /// has registered with this owner.
-    has_acks: Option<bool>,
+    workers: SeenWorkers,
     /// For a group's queue that has lost its clients: when the owner last looked for messages to
     /// move to other queues or to drop.
     reviewed_at: Awake,
+}
+
+/// The workers that have registered for the queue with this owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum SeenWorkers {
+    None,
+    /// None of them acks its tasks.
+    Silent,
+    /// At least one of them acks its tasks.
+    Acking,
 }
 
 impl Activity {
@@ -30,7 +38,7 @@ impl Activity {
             used_at: now,
             attended_at: now,
             is_attended: false,
-            has_acks: None,
+            workers: SeenWorkers::None,
             reviewed_at: now,
         }
     }
@@ -54,11 +62,15 @@ impl Activity {
     /// Whether any worker that has registered for the queue acks its tasks. A new owner that has
     /// seen no worker yet assumes so.
     pub(in crate::queues::owner) fn has_acks(&self) -> bool {
-        self.has_acks != Some(false)
+        self.workers != SeenWorkers::Silent
     }
 
     pub(super) fn note_worker(&mut self, acks: bool) {
-        self.has_acks = self.has_acks.max(Some(acks));
+        let seen = match acks {
+            true => SeenWorkers::Acking,
+            false => SeenWorkers::Silent,
+        };
+        self.workers = self.workers.max(seen);
     }
 
     pub(in crate::queues::owner) fn reviewed_at(&self) -> Awake {

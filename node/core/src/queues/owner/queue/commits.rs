@@ -24,6 +24,24 @@ use crate::wire::queues::{
     Piece, Standing, TaskId,
 };
 
+/// The tasks that a pusher's node sends to a queue in one message.
+#[derive(Debug)]
+pub(in crate::queues) struct PushedTasks<'a> {
+    /// The pusher's node.
+    pub(in crate::queues) from: Instance,
+    /// The number of that node's preceding task for this queue, which reveals whether tasks were
+    /// lost in between.
+    pub(in crate::queues) after: u64,
+    pub(in crate::queues) tasks: Vec<NewEntry>,
+    pub(in crate::queues) acked: &'a [AckedTask],
+}
+
+impl PushedTasks<'_> {
+    pub(in crate::queues::owner) fn has_bodies(&self) -> bool {
+        !self.acked.is_empty() || self.tasks.iter().any(|it| !it.task.body.is_empty())
+    }
+}
+
 /// Tracks which tasks of each pusher's node a queue has received and committed.
 ///
 /// **Invariant:** the ack of a task also covers all earlier tasks from the same node. So a node's
@@ -160,17 +178,21 @@ impl Commits {
         })
     }
 
-    /// Adds the tasks that node `from` has pushed to the queue, except those that it already has or
-    /// has finished. Such duplicates are still acked later, like the new tasks. Returns `false`,
-    /// and adds nothing, if that node's preceding task, number `after`, has not arrived.
+    /// Adds the tasks that a node has pushed to the queue, except those that it already has or has
+    /// finished. Such duplicates are still acked later, like the new tasks. Returns `false`, and
+    /// adds nothing, if that node's preceding task has not arrived.
     pub(super) fn push(
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
-        from: Instance,
-        after: u64,
-        (tasks, acked): (Vec<NewEntry>, &[AckedTask]),
+        pushed: PushedTasks<'_>,
     ) -> bool {
+        let PushedTasks {
+            from,
+            after,
+            tasks,
+            acked,
+        } = pushed;
         let Some(tasks) = self.receive(context, from, copy.name(), after, tasks) else {
             return false;
         };

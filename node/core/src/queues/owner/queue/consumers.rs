@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use bytes::Bytes;
 
 use super::chores::Chores;
-use super::delivery;
+use super::delivery::{self, Recipients};
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::sticky::Sticky;
@@ -246,15 +246,11 @@ impl Consumers {
         counts: &mut Counts,
         most: usize,
     ) -> usize {
-        delivery::give(
-            context,
-            copy,
-            &mut self.pool,
-            &mut self.sticky,
-            (outage, chores),
-            counts,
-            most,
-        )
+        let recipients = Recipients {
+            workers: &mut self.pool,
+            sticky: &mut self.sticky,
+        };
+        delivery::give(context, copy, recipients, outage, chores, counts, most)
     }
 
     /// Adds a running task to the tasks of a worker that has got it earlier, for example before a

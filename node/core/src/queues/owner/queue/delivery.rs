@@ -22,17 +22,24 @@ use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, 
 /// old tasks are dropped on later ticks.
 const MAX_DROPPED: usize = 1000;
 
+/// The workers that can get a queue's tasks, and the state that keeps a topic at one of them.
+pub(super) struct Recipients<'a> {
+    pub(super) workers: &'a mut WorkerPool,
+    pub(super) sticky: &'a mut Sticky,
+}
+
 /// Gives ready tasks to the workers with credit left. Returns how many tasks it has given, or
 /// dropped for their age: `most` at most.
 pub(super) fn give(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
-    workers: &mut WorkerPool,
-    sticky: &mut Sticky,
-    (outage, chores): (&Outage, &Chores),
+    recipients: Recipients<'_>,
+    outage: &Outage,
+    chores: &Chores,
     counts: &mut Counts,
     most: usize,
 ) -> usize {
+    let Recipients { workers, sticky } = recipients;
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
     let mut reserved = Vec::new();
     let attempts = context.rule(copy.name()).attempts;
@@ -138,7 +145,7 @@ fn next(
         .filter(|_| workers.is_any_sticky())
     {
         sticky.reopen(changed, workers);
-        return sticky.next((store, store.topics()?), workers, attempts);
+        return sticky.next(store, store.topics()?, workers, attempts);
     }
     let store = &*store;
 

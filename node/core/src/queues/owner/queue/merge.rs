@@ -27,7 +27,8 @@ pub(super) fn merge_piece(
     workers: &WorkerPool,
     redelivery: &mut Redelivery,
     chores: &mut Chores,
-    (mut piece, source): (Piece, Source),
+    mut piece: Piece,
+    source: Source,
 ) {
     let mut keys: BTreeSet<u128> = piece.message_ids.iter().map(|it| it.key).collect();
     if !piece.finished.is_empty() {

@@ -71,7 +71,8 @@ impl OwnedQueue {
             workers,
             &mut self.redelivery,
             &mut self.chores,
-            (piece, source),
+            piece,
+            source,
         );
 
         // Restart the timer after which a group without subscribers drops its messages. The group

@@ -215,7 +215,8 @@ fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
 pub(in crate::queues::owner) fn running(
     store: &Store,
     max: usize,
-    (now, awake): (Time, Awake),
+    now: Time,
+    awake: Awake,
 ) -> Vec<RunningTask> {
     let describe = |id| {
         let task = store.get(id)?;

@@ -181,7 +181,8 @@ impl Outage {
         context: &mut Context,
         copy: &mut ReplicatedCopy,
         workers: &WorkerPool,
-        (id, by): (TaskId, Option<WorkerId>),
+        id: TaskId,
+        by: Option<WorkerId>,
         why: FailureKind,
     ) -> (u8, bool) {
         self.note_kind(why);

@@ -412,7 +412,7 @@ impl Redelivery {
                 ((attempt.failures() + 1).min(Attempts::MAX_FAILURES), true)
             }
             _ if is_failure && !is_excused => {
-                self.outage.count(context, copy, workers, (id, from), why)
+                self.outage.count(context, copy, workers, id, from, why)
             }
             _ => (attempt.failures(), false),
         };

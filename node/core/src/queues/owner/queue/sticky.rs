@@ -61,7 +61,8 @@ impl Sticky {
     /// often a message may fail before it becomes a dead letter.
     pub(super) fn next(
         &mut self,
-        (store, topics): (&Store, &Topics),
+        store: &Store,
+        topics: &Topics,
         workers: &mut WorkerPool,
         attempts: u8,
     ) -> Option<(TaskId, WorkerId)> {
@@ -78,7 +79,7 @@ impl Sticky {
                 .or(self.open.first())?;
             let next = match lane {
                 _ if store.in_lane(lane).next().is_none() => None,
-                Lane::Redelivered => redelivered((store, topics), workers, attempts),
+                Lane::Redelivered => redelivered(store, topics, workers, attempts),
                 Lane::Idle(bucket) => {
                     first_for(store, workers, lane, self.choose(workers, bucket)?)
                 }
@@ -126,7 +127,8 @@ fn first_for(
 /// messages of the same topic, only that worker may get the message. If it is unsuitable for the
 /// retry, the message waits until those other messages are finished.
 fn redelivered(
-    (store, topics): (&Store, &Topics),
+    store: &Store,
+    topics: &Topics,
     workers: &mut WorkerPool,
     attempts: u8,
 ) -> Option<(TaskId, WorkerId)> {

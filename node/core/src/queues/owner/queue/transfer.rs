@@ -330,7 +330,8 @@ impl Transfer {
         if self.must_park {
             context.park(
                 copy.name(),
-                (copy.store(), &copy.content().deduplication),
+                copy.store(),
+                &copy.content().deduplication,
                 &tasks,
             );
         }

@@ -67,7 +67,7 @@ fn a_merge_that_continues_a_history_writes_only_the_new_rows() {
     let (rows, _) = returned.take_rows(Clocks::new(DAY), NOW);
     let rows = &rows[&partition()].topics[TOPICS[0].as_bytes()];
     assert_eq!(
-        (rows.entries.len(), rows.stay_from.map(|it| it.2)),
+        (rows.entries.len(), rows.stay_from.map(|it| it.number)),
         (1, Some(MessageSeq::new(2)))
     );
 }
@@ -85,7 +85,7 @@ fn a_copy_that_arrives_before_the_disk_is_merged_is_not_written_again() {
         .expect("the partition has changed");
     write(&mut before, (1, 2), TOPICS[1], "new", 2);
     after.merge(partition(), export(&before), NOW);
-    after.restore(partition(), (rows, Vec::new()), Clocks::new(DAY), NOW);
+    after.restore(partition(), rows, Vec::new(), Clocks::new(DAY), NOW);
     assert_eq!(next_batch(&mut after), [TOPICS[1].into()].into());
 }
 

@@ -6,13 +6,13 @@
 
 use bytes::Bytes;
 
-use super::{Commits, holds_published_messages};
+use super::{Commits, PushedTasks, holds_published_messages};
 use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{OVERHEAD_BYTES, QueueCopy, Store, key_in};
 use crate::queues::owner::capacity::{Intake, NextTask};
 use crate::queues::timers::DEFERRED_RESEND_TIMEOUT;
-use crate::wire::queues::{AckedTask, Message, NewEntry, Pushed, TaskId};
+use crate::wire::queues::{AckedTask, Message, Pushed, TaskId};
 
 /// The first task that an owner has left at a pusher's node. The later ones stay there, too.
 #[derive(Clone, Copy, Debug)]
@@ -42,18 +42,20 @@ impl Commits {
         waiting.map(|it| it.task).max_by_key(|it| it.bytes)
     }
 
-    /// Cuts a batch from node `from` before the first task that must stay there. Tasks that the
+    /// Cuts a batch from a pusher's node before the first task that must stay there. Tasks that the
     /// queue already knows take no room, and their pushers must get the ack before the queue
     /// forgets them.
     pub(in crate::queues::owner) fn defer(
         &mut self,
-        (queue, copy): (&[u8], &QueueCopy),
+        queue: &[u8],
+        copy: &QueueCopy,
         intake: Option<Intake>,
-        (from, after): (Instance, u64),
-        (tasks, acked): (&mut Vec<NewEntry>, &[AckedTask]),
+        pushed: &mut PushedTasks<'_>,
     ) {
+        let from = pushed.from;
+        let tasks = &mut pushed.tasks;
         let origin = self.origins.entry(from).or_default();
-        if after > origin.received {
+        if pushed.after > origin.received {
             return;
         }
         let received = origin.received;
@@ -73,7 +75,7 @@ impl Commits {
             task.number > taken
                 && !(task.number <= last && intake.takes_last)
                 && (must_wait || intake.defers(&copy.store, next_of(task), task.again))
-                && !is_known((queue, copy), from, task, acked)
+                && !is_known(queue, copy, from, task, pushed.acked)
         };
         if let Some(at) = tasks.iter().position(|it| stays(&it.task)) {
             let first = &tasks[at].task;
@@ -90,7 +92,8 @@ impl Commits {
     pub(in crate::queues::owner) fn ask_deferred(
         &mut self,
         context: &mut Context,
-        (queue, store): (&Bytes, &Store),
+        queue: &Bytes,
+        store: &Store,
         intake: Option<Intake>,
     ) {
         let next = self.next_deferred().unwrap_or(NextTask::NONE);
@@ -124,7 +127,8 @@ fn next_of(task: &Pushed) -> NextTask {
 
 /// Whether the queue has, or has finished, a task that node `from` has pushed.
 fn is_known(
-    (queue, copy): (&[u8], &QueueCopy),
+    queue: &[u8],
+    copy: &QueueCopy,
     from: Instance,
     task: &Pushed,
     acked: &[AckedTask],
