@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use zmesh_gossip::Gossip;
 
-use crate::network::{Network, host, secs};
+use crate::network::{Joined, Network, host, secs};
 
 /// The address that the routes of a host lead through.
 const OTHER: &str = "10.0.1.1:1";
@@ -39,7 +39,7 @@ fn a_node_that_its_seed_cannot_reach_moves_before_it_starts_alone() {
         net.cut(|_, to, _| to == host(2));
         net.start(2, &[seed]);
         assert_eq!(run_with_route(&mut net, 2, true, 7), 1);
-        assert_eq!(net.node(2).joined, Some(false));
+        assert_eq!(net.node(2).joined, Some(Joined::WithOthers));
         assert_moved(&net, "n2");
     }
 }

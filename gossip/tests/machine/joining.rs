@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zmesh_gossip::{Body, Event, Output, Refusal, State};
 
-use crate::network::{Network, Node, host, ms, secs};
+use crate::network::{Joined, Network, Node, host, ms, secs};
 
 #[test]
 fn a_node_without_seeds_is_immediately_alone_in_its_view() {
@@ -12,7 +12,7 @@ fn a_node_without_seeds_is_immediately_alone_in_its_view() {
     net.start(0, &[]);
     let took = net.run_until(secs(1), |net| net.agree(1));
     assert!(took <= ms(250), "{took:?}");
-    assert_eq!(net.node(0).joined, Some(true));
+    assert_eq!(net.node(0).joined, Some(Joined::Alone));
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn a_seed_may_start_after_the_nodes_that_wait_for_it() {
     net.start(1, &["10.0.0.0:1"]);
     net.start(2, &["10.0.0.0:1"]);
     net.run(secs(60));
-    assert_eq!(net.node(1).joined, Some(true));
+    assert_eq!(net.node(1).joined, Some(Joined::Alone));
     net.start(0, &[]);
     net.run_until(secs(7), |net| net.agree(3));
 }
@@ -62,7 +62,7 @@ fn nodes_that_are_each_others_seeds_do_not_wait_for_one_another() {
     (0..3).for_each(|i| net.start(i, &all));
     let took = net.run_until(secs(5), |net| net.agree(3));
     assert!(took < ms(1500), "{took:?}");
-    assert!((0..3).all(|i| net.node(i).joined == Some(false)));
+    assert!((0..3).all(|i| net.node(i).joined == Some(Joined::WithOthers)));
 }
 
 #[test]
@@ -90,7 +90,9 @@ fn a_starting_node_joins_through_members_that_contact_it() {
         net.vanish(0);
         net.run(ms(seed * 50));
         net.start(0, &["10.0.0.9:1"]);
-        net.run_until(secs(1), |net| net.node(0).joined == Some(false));
+        net.run_until(secs(1), |net| {
+            net.node(0).joined == Some(Joined::WithOthers)
+        });
     }
 }
 
@@ -134,7 +136,7 @@ fn a_dns_name_that_at_first_has_only_the_own_address_is_looked_up_again() {
         net.names.insert(name.into(), vec![host(i)]);
         net.start(i, &[name]);
         net.run(secs(3));
-        assert_eq!(net.node(i).joined, Some(true));
+        assert_eq!(net.node(i).joined, Some(Joined::Alone));
     }
     net.names.insert(name.into(), vec![host(0), host(1)]);
     net.run_until(secs(12), |net| net.agree(2));
@@ -190,7 +192,7 @@ fn another_cluster_is_refused_and_both_sides_know_both_names() {
         by: host(0),
         reason: reason.clone()
     }));
-    assert_eq!(stranger.joined, Some(true), "it continues alone");
+    assert_eq!(stranger.joined, Some(Joined::Alone), "it continues alone");
     assert_eq!(stranger.machine.members().count(), 1);
     let (name, address) = ("stranger".into(), "10.0.0.9:1".into());
     assert!(net.node(0).notices.contains(&Output::RefusedOther {
@@ -284,7 +286,7 @@ fn the_older_process_wins_a_name_conflict_after_a_partition() {
     net.cut(|from, to, _| (from == "10.0.0.99:1") != (to == "10.0.0.99:1"));
     net.start_as("n2", "10.0.0.99:1", 1_900_000_000_000, &["10.0.0.0:1"]);
     net.run(secs(20));
-    assert_eq!(net.nodes["10.0.0.99:1"].joined, Some(true));
+    assert_eq!(net.nodes["10.0.0.99:1"].joined, Some(Joined::Alone));
     let nonce = net.node(2).machine.me().nonce;
     net.heal();
     net.run_until(secs(10), |net| net.nodes["10.0.0.99:1"].conflict.is_some());
@@ -397,7 +399,7 @@ fn a_lost_part_of_the_member_table_only_delays_the_join() {
     net.heal();
     let took = net.run_until(secs(3), |net| net.agree(2));
     assert!(took > Duration::ZERO);
-    assert_eq!(net.node(1).joined, Some(false));
+    assert_eq!(net.node(1).joined, Some(Joined::WithOthers));
 }
 
 #[test]

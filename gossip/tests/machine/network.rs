@@ -17,13 +17,20 @@ pub(crate) fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
 
+/// How a node has finished its join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Joined {
+    Alone,
+    WithOthers,
+}
+
 /// One process: its membership, and the outputs that were handled.
 pub(crate) struct Node {
     pub(crate) machine: Gossip,
     pub(crate) view: Vec<NodeId>,
     pub(crate) events: Vec<Event>,
     pub(crate) notices: Vec<Output>,
-    pub(crate) joined: Option<bool>,
+    pub(crate) joined: Option<Joined>,
     pub(crate) departed: bool,
     pub(crate) conflict: Option<String>,
     /// The end of its current pause. Its packets wait until then.
@@ -343,7 +350,11 @@ impl Network {
             }
             Output::View { ids, .. } => node.view = ids,
             Output::Joined { alone } => {
-                assert!(node.joined.replace(alone).is_none(), "a node joins once");
+                let joined = match alone {
+                    true => Joined::Alone,
+                    false => Joined::WithOthers,
+                };
+                assert!(node.joined.replace(joined).is_none(), "a node joins once");
                 node.machine.set_ready(now);
                 self.drain(address);
             }

@@ -1,6 +1,6 @@
 //! Nodes whose seeds are gone: they say so, and find each other again with what they have stored.
 
-use crate::network::{Network, host, secs};
+use crate::network::{Joined, Network, host, secs};
 
 fn leave(net: &mut Network, node: usize) -> Vec<u8> {
     net.with(node, |it, now| it.leave(now));
@@ -39,7 +39,11 @@ fn nodes_that_restart_together_meet_before_any_is_alone() {
         let stored = stop_all(&mut net);
         (1..4).for_each(|it| restart(&mut net, it, &[&host(0)], &stored[it]));
         net.run_until(secs(3), |net| net.agree(3));
-        assert!(net.nodes.values().all(|it| it.joined == Some(false)));
+        assert!(
+            net.nodes
+                .values()
+                .all(|it| it.joined == Some(Joined::WithOthers))
+        );
     }
 }
 

@@ -143,7 +143,7 @@ impl World {
             self.mesh.wait(Time::from_millis(50));
             (0..10).for_each(|_| self.mesh.move_links());
             for (from, to) in self.mesh.pairs() {
-                if self.mesh.is_idle((from, to)).is_some() {
+                if self.mesh.is_up((from, to)) {
                     self.mesh.input(to, Input::LinkReceived(Instance(from)));
                 }
             }

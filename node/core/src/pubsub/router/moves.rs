@@ -38,7 +38,7 @@ impl Router {
     }
 
     /// Sends a flush to all peers. Each answers behind the published messages that it has already
-    /// queued for this node. Returns the id of the flush, for [`Router::has_passed`].
+    /// queued for this node. Returns the id of the flush, for [`Router::flush_progress`].
     pub(crate) fn request_flush(&mut self) -> u64 {
         let context = &mut self.context;
         let links = context

@@ -57,9 +57,13 @@ impl Mesh<Core> {
         }
     }
 
-    /// Whether a link is idle, or `None` if it is down.
-    pub(crate) fn is_idle(&self, ends: Ends) -> Option<bool> {
-        self.connections.get(&ends).map(|it| it.is_idle)
+    pub(crate) fn is_up(&self, ends: Ends) -> bool {
+        self.connections.contains_key(&ends)
+    }
+
+    /// Whether a link is up and idle.
+    pub(crate) fn is_idle(&self, ends: Ends) -> bool {
+        self.connections.get(&ends).is_some_and(|it| it.is_idle)
     }
 
     /// Simulates one step of the links that are up, and dials the others.

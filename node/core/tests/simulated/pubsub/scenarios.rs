@@ -45,7 +45,7 @@ fn an_owner_without_a_link_is_replaced() {
     world.publish_everything();
     assert!(world.missing(B) > 0);
     world.seconds_later(4);
-    assert_eq!(world.mesh.is_idle((A, C)), None, "the link is down");
+    assert!(!world.mesh.is_up((A, C)), "the link is down");
     assert_eq!(world.missing(B), 0);
 }
 

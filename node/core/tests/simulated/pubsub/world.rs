@@ -163,7 +163,7 @@ impl World {
             }
         }
         let mut links = self.mesh.pairs().into_iter();
-        if let Some(ends) = links.find(|ends| self.mesh.is_idle(*ends) != Some(true)) {
+        if let Some(ends) = links.find(|ends| !self.mesh.is_idle(*ends)) {
             return Some(format!("link {ends:?}"));
         }
         self.pending_work_of_clients()
