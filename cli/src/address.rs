@@ -28,24 +28,30 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Address {
     host: String,
     port: u16,
-    /// Set if it was given as `http://` or `https://`.
-    pub(crate) is_tls: Option<bool>,
+    pub(crate) scheme: Option<Scheme>,
+}
+
+/// The scheme of an address that was given as a URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scheme {
+    Http,
+    Https,
 }
 
 impl FromStr for Address {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (bare, is_tls) = match text.split_once("://") {
-            Some(("http", rest)) => (rest.trim_end_matches('/'), Some(false)),
-            Some(("https", rest)) => (rest.trim_end_matches('/'), Some(true)),
+        let (bare, scheme) = match text.split_once("://") {
+            Some(("http", rest)) => (rest.trim_end_matches('/'), Some(Scheme::Http)),
+            Some(("https", rest)) => (rest.trim_end_matches('/'), Some(Scheme::Https)),
             Some(("tcp", rest)) => (rest, None),
             _ => (text, None),
         };
 
-        let port = match is_tls {
-            Some(true) => 443,
-            Some(false) => 80,
+        let port = match scheme {
+            Some(Scheme::Https) => 443,
+            Some(Scheme::Http) => 80,
             None => DEFAULT_PORT,
         };
         let with_port = match is_plain_ipv6(bare) {
@@ -60,7 +66,7 @@ impl FromStr for Address {
             .map(|(host, port)| Self {
                 host: host.to_string(),
                 port,
-                is_tls,
+                scheme,
             })
             .ok_or_else(|| "must be HOST or HOST:PORT, such as localhost or [::1]:5555".into())
     }
@@ -193,12 +199,12 @@ mod tests {
         for text in ["127.0.0.1:5555", "[::1]:5555", "node1.example:1"] {
             let address: Address = text.parse().expect("valid");
             assert_eq!(address.to_string(), text);
-            for (scheme, is_tls) in [("http", Some(false)), ("https", Some(true))] {
+            for (name, scheme) in [("http", Some(Scheme::Http)), ("https", Some(Scheme::Https))] {
                 let expected = Address {
-                    is_tls,
+                    scheme,
                     ..address.clone()
                 };
-                assert_eq!(format!("{scheme}://{text}/").parse(), Ok(expected));
+                assert_eq!(format!("{name}://{text}/").parse(), Ok(expected));
             }
             assert_eq!(format!("tcp://{text}").parse(), Ok(address));
         }

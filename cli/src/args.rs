@@ -1,16 +1,14 @@
-//! The commands and their common flags.
+//! The list of commands, and which module runs each. No command imports this file.
 
-use std::time::Duration;
-
-use clap::{Parser, Subcommand};
+use anyhow::Result;
+use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::command::{
     accept_loss, ask, backup, bench, check, completions, delete, dev, doctor, drain, events,
     explain, forget, get, init, key, man, node, publish, pull, push, reply, request, subscribe,
     token, top, trace,
 };
-use crate::settings::units;
-pub(crate) use crate::target::Target;
+use crate::exit::Outcome;
 
 /// A message mesh for ZeroMQ programs, without a broker.
 #[derive(Debug, Parser)]
@@ -120,32 +118,58 @@ pub(crate) enum Verb {
     Man(man::ManArgs),
 }
 
-/// Parses a flag that is a duration.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    units::parse_duration(text)
-}
-
-/// Parses how many commands a worker runs at a time. Each takes two processes and four threads.
-pub(crate) fn concurrency(text: &str) -> Result<usize, String> {
-    let count = text.parse().ok().filter(|it| (1..=1000).contains(it));
-    count.ok_or_else(|| "must be a number from 1 to 1000".into())
-}
-
-/// Parses an idempotency key.
-pub(crate) fn idempotency_key(text: &str) -> Result<String, String> {
-    let key = (1..=255).contains(&text.len()).then(|| text.into());
-    key.ok_or_else(|| "must have 1 to 255 bytes".into())
-}
-
-/// Parses a flag that is a size in bytes.
-pub(crate) fn size(text: &str) -> Result<u64, String> {
-    units::parse_size(text)
+/// Runs the command, unless its keys could not be read.
+pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
+    if let (Verb::Check(args), Err(error)) = (&cli.verb, &access) {
+        return check::unknown(args, error);
+    }
+    access?;
+    match cli.verb {
+        Verb::Node(args) => node::run(&args),
+        #[cfg(windows)]
+        Verb::Service(action) => crate::windows::run(action),
+        Verb::Dev(args) => dev::run(&args),
+        Verb::Init(args) => init::run(&args),
+        Verb::Key(args) => key::run(&args),
+        Verb::Token(args) => token::run(&args),
+        Verb::Pub(args) => publish::run(&args),
+        Verb::Sub(args) => subscribe::run(&args),
+        Verb::Request(args) => request::run(&args),
+        Verb::Reply(args) => reply::run(&args),
+        Verb::Push(args) => push::run(&args),
+        Verb::Pull(args) => pull::run(&args),
+        Verb::Members(args) => ask::members::run(&args),
+        Verb::Ring(args) => ask::ring::run(&args),
+        Verb::Owner(args) => ask::owner::run(&args),
+        Verb::Status(args) => ask::status::run(&args),
+        Verb::Services(args) => ask::services::run(&args),
+        Verb::Edges(args) => ask::edges::run(&args),
+        Verb::Queues(args) => ask::queues::run(&args),
+        Verb::Queue(args) => ask::queues::one(&args),
+        Verb::Connections(args) => ask::connections::run(&args),
+        Verb::Top(args) => top::run(&args),
+        Verb::Get(args) => get::run(&args),
+        Verb::Delete(args) => delete::run(&args),
+        Verb::Backup(args) => backup::backup(&args),
+        Verb::Restore(args) => backup::restore(&args),
+        Verb::AcceptLoss(args) => accept_loss::run(&args),
+        Verb::Forget(args) => forget::run(&args),
+        Verb::Explain(args) => explain::run(&args),
+        Verb::Trace(args) => trace::run(&args),
+        Verb::Events(args) => events::run(&args),
+        Verb::Check(args) => check::run(&args),
+        Verb::Doctor(args) => doctor::run(&args),
+        Verb::Drain(args) => drain::run(&args),
+        #[cfg(unix)]
+        Verb::Reload(args) => crate::command::reload::run(&args),
+        Verb::Bench(args) => bench::run(&args),
+        Verb::Completions(args) => completions::run(&args, Cli::command()),
+        Verb::Man(args) => man::run(&args, Cli::command()),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

@@ -17,6 +17,7 @@ mod confirm;
 mod date;
 mod descriptors;
 mod exit;
+mod flags;
 mod frames;
 mod help;
 mod http;
@@ -84,7 +85,7 @@ fn run(command: clap::Command) -> std::process::ExitCode {
         Ok((args::Cli::from_arg_matches(&matches)?, access))
     });
     match parsed {
-        Ok((cli, access)) => exit::code(command::run(cli, access::set(&access))),
+        Ok((cli, access)) => exit::code(args::run(cli, access::set(&access))),
         Err(error) => exit::of_arguments(&error),
     }
 }

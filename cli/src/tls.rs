@@ -14,7 +14,7 @@ use ureq::unversioned::transport::{
 };
 use zmesh_node::settings::{Certificates, TlsStream, Trust};
 
-use crate::address::Address;
+use crate::address::{Address, Scheme};
 
 /// The certificates that nodes are verified with.
 static ROOTS: OnceLock<Trust> = OnceLock::new();
@@ -33,9 +33,14 @@ pub(crate) fn trust(path: &Path) -> Result<()> {
 /// Whether requests to this node use TLS. After the first that does, so do those to other members,
 /// because they carry the same password.
 pub(crate) fn is_used(node: &Address) -> bool {
-    IS_CHOSEN.fetch_or(node.is_tls == Some(true), Ordering::Relaxed);
-    node.is_tls
-        .unwrap_or_else(|| IS_CHOSEN.load(Ordering::Relaxed))
+    match node.scheme {
+        Some(Scheme::Https) => {
+            IS_CHOSEN.store(true, Ordering::Relaxed);
+            true
+        }
+        Some(Scheme::Http) => false,
+        None => IS_CHOSEN.load(Ordering::Relaxed),
+    }
 }
 
 /// The beginning of a node's URLs.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use zmesh_client::{Ack, Client, ErrorKind, Task, Worker};
 
-use crate::args::Target;
 use crate::exit::Outcome;
+use crate::target::Target;
 use crate::{client, shell, signals, stderr};
 
 /// Timeout of the connection to the node.

@@ -13,12 +13,12 @@ pub(crate) mod status;
 use anyhow::Result;
 use serde::de::DeserializeOwned;
 
-use crate::args::Target;
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::missing::Missing;
 use crate::output;
 use crate::stderr;
+use crate::target::Target;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -26,8 +26,9 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::address::Address;
-use crate::args::{Target, duration, size};
 use crate::exit::Outcome;
+use crate::flags::{duration, size};
+use crate::target::Target;
 use crate::{access, output, stderr};
 use plan::{Path, Plan};
 use report::Report;

@@ -13,9 +13,10 @@ use zmesh_node::findings::{self, Finding, Level};
 use zmesh_node::report::current::Mesh;
 
 use crate::address::Address;
-use crate::args::{Target, duration};
 use crate::exit::Outcome;
+use crate::flags::duration;
 use crate::http::Answer;
+use crate::target::Target;
 use crate::{http, output};
 
 /// A node that keeps coming and going must not delay the result for ever.

@@ -6,11 +6,11 @@ use anyhow::{Context, Result};
 use follow::Following;
 use zmesh_node::report::current::Event;
 
-use crate::args::Target;
 use crate::date;
 use crate::exit::Outcome;
 use crate::output::{Output, printable, printable_bytes};
 use crate::stderr;
+use crate::target::Target;
 
 /// The prefix of the topics of all events.
 const TOPIC: &str = "$zmesh.event.";

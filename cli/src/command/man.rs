@@ -4,12 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use clap::Command;
 use clap::builder::Resettable;
-use clap::{Command, CommandFactory};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-use crate::args::Cli;
 use crate::exit::Outcome;
 
 const EXAMPLES: &str = "\
@@ -25,8 +24,8 @@ pub(crate) struct ManArgs {
     folder: PathBuf,
 }
 
-pub(crate) fn run(args: &ManArgs) -> Result<Outcome> {
-    let mut zmesh = Cli::command().disable_help_subcommand(true);
+pub(crate) fn run(args: &ManArgs, program: Command) -> Result<Outcome> {
+    let mut zmesh = program.disable_help_subcommand(true);
     zmesh.build();
     let folder = &args.folder;
     let cannot_write = || format!("cannot write to {}", folder.display());

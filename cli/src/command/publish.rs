@@ -11,12 +11,13 @@ use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use self::acked::Acked;
 use self::blank_lines::BlankLines;
-use crate::args::{Target, duration, idempotency_key};
 use crate::exit::Outcome;
+use crate::flags::{duration, idempotency_key};
 use crate::lines::Lines;
 use crate::output::counted;
 use crate::payload;
 use crate::sender::{Destination, Sender};
+use crate::target::Target;
 
 const EXAMPLES: &str = "\
 Examples:

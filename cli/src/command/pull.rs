@@ -9,11 +9,12 @@ use anyhow::Result;
 use serde::Serialize;
 use zmesh_client::Worker;
 
-use crate::args::{Target, concurrency, duration};
 use crate::exit::Outcome;
+use crate::flags::{concurrency, duration};
 use crate::frames::{Frame, as_text};
 use crate::output::{Output, printable, printable_bytes};
 use crate::stderr;
+use crate::target::Target;
 use crate::worker::{self, Jobs};
 
 const EXAMPLES: &str = "\

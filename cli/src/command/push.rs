@@ -10,9 +10,10 @@ use zmesh_core::command::MAX_DELAY;
 use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use self::acked::Pusher;
-use crate::args::{Target, duration, idempotency_key};
 use crate::exit::Outcome;
+use crate::flags::{duration, idempotency_key};
 use crate::sender::{Destination, Sender};
+use crate::target::Target;
 use crate::{output, payload, stderr};
 
 const EXAMPLES: &str = "\

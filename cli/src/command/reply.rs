@@ -7,11 +7,12 @@ use anyhow::{Context, Result};
 use serde::Serialize;
 use zmesh_client::{Frames, Reply, Server};
 
-use crate::args::{Target, concurrency};
 use crate::exit::Outcome;
+use crate::flags::concurrency;
 use crate::frames::Frame;
 use crate::output::{self, printable, printable_bytes};
 use crate::shell::Running;
+use crate::target::Target;
 use crate::worker::Jobs;
 use crate::{client, stderr, worker};
 

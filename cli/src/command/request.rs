@@ -8,11 +8,12 @@ use serde::Serialize;
 use serde_json::json;
 use zmesh_client::{CallOptions, Client, ErrorKind, Frames};
 
-use crate::args::{Target, duration};
 use crate::exit::Outcome;
+use crate::flags::duration;
 use crate::frames::{Frame, as_text};
 use crate::lines::Lines;
 use crate::output::{Output, printable};
+use crate::target::Target;
 use crate::{client, payload, stderr};
 
 const EXAMPLES: &str = "\

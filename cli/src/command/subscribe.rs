@@ -15,12 +15,13 @@ use futures_util::FutureExt;
 use serde::Serialize;
 use zmesh_client::{Event, Subscription};
 
-use crate::args::{Target, duration};
 use crate::client;
 use crate::exit::Outcome;
+use crate::flags::duration;
 use crate::frames::{Frame, as_text};
 use crate::output::{Output, printable_bytes};
 use crate::stderr;
+use crate::target::Target;
 
 /// Timeout of the connection to the node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);

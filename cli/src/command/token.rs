@@ -11,7 +11,7 @@ use zmesh_node::settings::Right;
 
 use crate::exit::Outcome;
 use crate::settings::security::read_secret;
-use crate::{args, output, stderr, text};
+use crate::{flags, output, stderr, text};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -28,7 +28,7 @@ pub(crate) struct TokenArgs {
     /// Name of the [[client]] rule
     name: String,
     /// How long the token is valid
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = args::duration)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = flags::duration)]
     expires: Duration,
     /// Narrow a right of the rule to this prefix; repeatable
     #[arg(long, value_name = "RIGHT=PREFIX", value_parser = narrowing)]

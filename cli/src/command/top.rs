@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::args::Target;
 use crate::exit::Outcome;
 use crate::output;
+use crate::target::Target;
 
 use grid::{Grid, Section};
 use sample::{History, Sample, Selection};

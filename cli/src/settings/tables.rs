@@ -19,7 +19,15 @@ pub(super) struct Table {
     name: &'static str,
     /// The position of its start.
     pub(super) at: usize,
-    keys: Vec<(usize, String, Given)>,
+    keys: Vec<Key>,
+}
+
+/// A key of a table, with its value.
+struct Key {
+    /// Its position in the file.
+    at: usize,
+    name: String,
+    given: Given,
 }
 
 impl Table {
@@ -41,7 +49,11 @@ impl Table {
                 let refusal = format!("unknown key `{shown}` of [[{name}]]; it has {known}{hint}");
                 return Err((location, refusal));
             }
-            keys.push((location, key, given(value.get_ref())));
+            keys.push(Key {
+                at: location,
+                name: key,
+                given: given(value.get_ref()),
+            });
         }
         Ok(Self { name, at, keys })
     }
@@ -52,7 +64,7 @@ impl Table {
         key: &str,
         read: impl FnOnce(&Given) -> Result<T, Refusal>,
     ) -> Result<Option<T>, RefusalAt> {
-        let Some((at, _, given)) = self.keys.iter().find(|(_, name, _)| name == key) else {
+        let Some(Key { at, given, .. }) = self.keys.iter().find(|it| it.name == key) else {
             return Ok(None);
         };
         let value = read(given);

@@ -31,8 +31,8 @@ fn uplink(args: &AskArgs) -> Option<String> {
 }
 
 fn lines(report: &Node) -> String {
-    let published = (report.taken_messages, report.taken_bytes);
-    let delivered = (report.delivered_messages, report.delivered_bytes);
+    let published = volume(report.taken_messages, report.taken_bytes);
+    let delivered = volume(report.delivered_messages, report.delivered_bytes);
     let rows = [
         (
             "node",
@@ -57,9 +57,9 @@ fn lines(report: &Node) -> String {
         ),
         ("owns", counted(report.partitions.into(), "partition")),
         ("clients", connected(report)),
-        ("published", volume(published)),
+        ("published", published),
         ("forwarded", counted(report.forwarded_messages, "message")),
-        ("delivered", volume(delivered)),
+        ("delivered", delivered),
         ("dropped", by_reason(&report.dropped_messages)),
         ("closed", by_reason(&report.closed_connections)),
         ("in flight", bytes(report.undone_bytes)),
@@ -91,7 +91,7 @@ fn connected(report: &Node) -> String {
     format!("{connections} connected, {prefixes}")
 }
 
-fn volume((messages, size): (u64, u64)) -> String {
+fn volume(messages: u64, size: u64) -> String {
     format!("{}, {}", counted(messages, "message"), bytes(size))
 }
 

@@ -43,6 +43,14 @@ pub(super) struct Latencies {
     pub(super) runs: Vec<Latency>,
 }
 
+/// The medians of a path through the mesh, divided by those of another system.
+struct Ratio {
+    own: &'static str,
+    other: &'static str,
+    rate: f64,
+    p50: f64,
+}
+
 impl Throughputs {
     fn speed(&self) -> Spread {
         Spread::of(self.runs.iter().map(Throughput::messages_per_second))
@@ -148,25 +156,35 @@ impl Report {
             report["latency"] = latency.iter().map(|path| path.json()).collect();
         }
         report["systems"] = self.systems.json();
-        for ([own, other], throughput, latency) in self.ratios() {
+        for Ratio {
+            own,
+            other,
+            rate,
+            p50,
+        } in self.ratios()
+        {
             report[format!("{own}_to_{other}").to_lowercase()] =
-                json!({"messages_per_second": throughput, "p50_us": latency});
+                json!({"messages_per_second": rate, "p50_us": p50});
         }
         report.to_string()
     }
 
-    /// Ratios of the medians of the mesh to those of the others: messages a second, p50 latency.
-    fn ratios(&self) -> Vec<([&str; 2], f64, f64)> {
+    fn ratios(&self) -> Vec<Ratio> {
         let medians = |name: &str| {
             let mut paths = self.throughput.iter().zip(&self.latency);
             let (rate, late) = paths.find(|it| it.0.path.to_string() == name)?;
             let is_measured = !rate.runs.is_empty() && !late.runs.is_empty();
             is_measured.then(|| (rate.speed().median, late.spread(|run| run.p50_us).median))
         };
-        let ratio = |names: [&'static str; 2]| {
-            let own = medians(names[0])?;
-            let other = medians(names[1])?;
-            Some((names, own.0 / other.0, own.1 / other.1))
+        let ratio = |[own, other]: [&'static str; 2]| {
+            let (own_rate, own_p50) = medians(own)?;
+            let (other_rate, other_p50) = medians(other)?;
+            Some(Ratio {
+                own,
+                other,
+                rate: own_rate / other_rate,
+                p50: own_p50 / other_p50,
+            })
         };
         COMPARED.into_iter().filter_map(ratio).collect()
     }
@@ -244,9 +262,16 @@ impl fmt::Display for Report {
         if self.latency.iter().any(|path| !path.runs.is_empty()) {
             parts.push(self.latency_table());
         }
-        let ratios = self.ratios().into_iter().map(|([own, other], rate, p50)| {
-            format!("{own} / {other}: {rate:.2} × the messages a second, {p50:.2} × the p50")
-        });
+        let ratios = self.ratios().into_iter().map(
+            |Ratio {
+                 own,
+                 other,
+                 rate,
+                 p50,
+             }| {
+                format!("{own} / {other}: {rate:.2} × the messages a second, {p50:.2} × the p50")
+            },
+        );
         let ratios: Vec<String> = ratios.collect();
         if !ratios.is_empty() {
             parts.push(ratios.join("\n"));
