@@ -22,7 +22,7 @@ pub mod words;
 pub(crate) use zmesh_data::refusals::Refusal;
 
 pub use self::changes::{between, dropped_between, lasting};
-pub(crate) use self::facts::{Configured, Facts, Local, Signal};
+pub(crate) use self::facts::{Configured, Facts, Local, QueueDrops, Signal};
 pub use self::kind::{About, Alert, Entry, Kind, Severity, Source};
 pub use self::mesh::{by_view, living, of_mesh, overviews, shown, sort};
 pub use self::mute::{Mute, MuteError};

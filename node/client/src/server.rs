@@ -41,10 +41,14 @@ impl Server {
     /// The body of the next request, or `None` after a stop. Cancelling the future loses no
     /// request. Fails if the node refuses the worker.
     pub async fn receive(&self) -> Result<Option<(Frames, Reply)>> {
-        Ok(self.0.next_job().await?.map(|it| self.hand_out(it)))
+        Ok(self
+            .0
+            .next_job()
+            .await?
+            .map(|(job, body)| self.hand_out(job, body)))
     }
 
-    fn hand_out(&self, (job, body): (Job, Frames)) -> (Frames, Reply) {
+    fn hand_out(&self, job: Job, body: Frames) -> (Frames, Reply) {
         let link = Arc::clone(&self.0);
         let job = Some(job);
         (body, Reply { link, job })
@@ -66,7 +70,9 @@ impl futures_core::Stream for Server {
     type Item = Result<(Frames, Reply)>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_job(context).map_ok(|it| self.hand_out(it))
+        self.0
+            .poll_job(context)
+            .map_ok(|(job, body)| self.hand_out(job, body))
     }
 }
 

@@ -242,7 +242,9 @@ impl Subscription {
     }
 
     fn is_from_working_connection(&self) -> bool {
-        let (link, connection, _) = self.terms.source();
+        let reconciler::Source {
+            link, connection, ..
+        } = self.terms.source();
         self.gaps.is_working(link, connection)
     }
 

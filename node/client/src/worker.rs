@@ -238,10 +238,14 @@ impl Worker {
     /// The next task, or `None` after a stop. Cancelling the future loses no task. Fails if the
     /// node refuses the worker.
     pub async fn receive(&self) -> Result<Option<(Task, Ack)>> {
-        Ok(self.0.next_job().await?.map(|it| self.hand_out(it)))
+        Ok(self
+            .0
+            .next_job()
+            .await?
+            .map(|(job, body)| self.hand_out(job, body)))
     }
 
-    fn hand_out(&self, (job, body): (Job, Frames)) -> (Task, Ack) {
+    fn hand_out(&self, job: Job, body: Frames) -> (Task, Ack) {
         let task = Task::of(&job.id, body);
         let link = Arc::clone(&self.0);
         let job = Some(job);
@@ -273,7 +277,9 @@ impl futures_core::Stream for Worker {
     type Item = Result<(Task, Ack)>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_job(context).map_ok(|it| self.hand_out(it))
+        self.0
+            .poll_job(context)
+            .map_ok(|(job, body)| self.hand_out(job, body))
     }
 }
 

@@ -133,6 +133,14 @@ pub enum Phase {
     Leaving,
 }
 
+/// A stage that the trace message with this id has reached.
+#[derive(Debug)]
+struct TracedHop {
+    id: u64,
+    hop: Hop,
+    at: SystemTime,
+}
+
 impl Phase {
     /// The name of the phase in the HTTP API.
     pub fn name(self) -> &'static str {
@@ -215,7 +223,7 @@ pub struct Driver {
     /// When a refused client was last logged, by address and reason.
     refused: RefCell<HashMap<(IpAddr, CloseReason), Time>>,
     /// The last stages of trace messages at this node, and when they were reached.
-    hops: RefCell<VecDeque<(u64, Hop, SystemTime)>>,
+    hops: RefCell<VecDeque<TracedHop>>,
     links: RefCell<HashMap<(Instance, Side), Rc<Handle>>>,
     /// The value of [`uptime`] when the driver was created.
     start: Time,
@@ -381,14 +389,18 @@ impl Driver {
         if hops.len() >= HOPS {
             hops.pop_front();
         }
-        hops.push_back((id, hop, SystemTime::now()));
+        hops.push_back(TracedHop {
+            id,
+            hop,
+            at: SystemTime::now(),
+        });
     }
 
     /// The stages of a trace message at this node, in order.
     pub fn hops(&self, id: u64) -> Vec<(Hop, SystemTime)> {
         let hops = self.hops.borrow();
-        let those = hops.iter().filter(|(of, _, _)| *of == id);
-        those.map(|(_, hop, at)| (hop.clone(), *at)).collect()
+        let those = hops.iter().filter(|it| it.id == id);
+        those.map(|it| (it.hop.clone(), it.at)).collect()
     }
 
     fn wake_client(&self, id: ClientId, close: bool) {

@@ -20,7 +20,7 @@ use crate::driver::{Driver, Losses, Wildcard};
 use crate::findings::catalogue::KINDS;
 use crate::findings::drops::Counter;
 use crate::findings::{
-    self, About, Entry, Facts, Finding, Kind, Local, Mute, Refusal, Signal, Source,
+    self, About, Entry, Facts, Finding, Kind, Local, Mute, QueueDrops, Refusal, Signal, Source,
 };
 use crate::gossip::view::View;
 use crate::metrics::{FINDING, FINDING_MUTED, Metrics};
@@ -37,7 +37,7 @@ const LATE_AFTER: Time = Time::from_secs(60);
 pub(super) struct Sources {
     /// All queues, because the overview lists only some.
     queues: Vec<QueueStats>,
-    drops: Vec<(String, DropReason, u64)>,
+    drops: Vec<QueueDrops>,
     counters: Vec<Counter>,
     waiting_pushes: Vec<(String, Time)>,
     waiting_requests: Vec<WaitingRequest>,
@@ -211,10 +211,14 @@ fn editions(view: &View) -> BTreeMap<u8, Vec<String>> {
     editions
 }
 
-fn drops(queues: &Queues, now: Time) -> Vec<(String, DropReason, u64)> {
+fn drops(queues: &Queues, now: Time) -> Vec<QueueDrops> {
     let of = |why| {
         let all = queues.drops(why, now).into_iter();
-        all.map(move |(queue, tasks)| (text::of(&queue), why, tasks))
+        all.map(move |(queue, count)| QueueDrops {
+            queue: text::of(&queue),
+            why,
+            count,
+        })
     };
     let all = of(DropReason::NoRoom).chain(of(DropReason::TooOld));
     all.chain(of(DropReason::GroupBehind)).collect()

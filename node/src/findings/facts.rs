@@ -63,8 +63,8 @@ pub(crate) struct Local {
     /// The node's idempotency keys nearly fill their budget.
     pub(crate) slows_writes: bool,
     pub(crate) drops_tombstones: bool,
-    /// The queues that have dropped tasks lately, why, and how many.
-    pub(crate) drops: Vec<(String, DropReason, u64)>,
+    /// The queues that have dropped tasks lately.
+    pub(crate) drops: Vec<QueueDrops>,
     /// The other data that the node has dropped recently.
     pub(crate) recent_drops: Vec<RecentDrop>,
     /// The queues that have committed none of this node's tasks for a long time, and for how long.
@@ -81,6 +81,14 @@ pub(crate) struct Local {
     pub(crate) expired_groups: Vec<String>,
     /// The queues and groups whose programs keep ending soon after their start, and how often.
     pub(crate) early_ends: Vec<(String, u64)>,
+}
+
+/// The tasks that one queue has dropped for one reason.
+#[derive(Clone, Debug)]
+pub(crate) struct QueueDrops {
+    pub(crate) queue: String,
+    pub(crate) why: DropReason,
+    pub(crate) count: u64,
 }
 
 /// The facts that only a reload changes.

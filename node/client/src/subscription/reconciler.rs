@@ -19,8 +19,16 @@ const MARKS_ALONE: u32 = 3;
 /// A watcher remembers twice as many topics as its last snapshot had, plus this many.
 const SPARE_TOPICS: usize = 1_000_000;
 
-/// Where a message came from: link index, connection number and term number.
-pub(super) type Source = (usize, u64, u64);
+/// Where a message came from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Source {
+    /// The index of the link.
+    pub(super) link: usize,
+    /// The number of the link's connection.
+    pub(super) connection: u64,
+    /// The number of the term.
+    pub(super) term: u64,
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
@@ -181,7 +189,10 @@ mod tests {
         let (mut reconciler, mut seen) = (Reconciler::new(b""), Vec::new());
         for word in script.split(' ') {
             match (word.parse(), word.split_once('=')) {
-                (Ok(term), _) => reconciler.handle_source((0, 0, term)),
+                (Ok(term), _) => reconciler.handle_source(Source {
+                    term,
+                    ..Source::default()
+                }),
                 (_, Some(it)) => _ = reconciler.handle_message(Message(Frames::new(it))),
                 _ if word == "ready" => reconciler.handle_ready(true),
                 _ if reconciler.handle_mark(word.as_bytes(), true) => seen.push("ask".into()),

@@ -93,11 +93,11 @@ impl Terms {
     /// Where the last message is from.
     pub(super) fn source(&self) -> Source {
         let term = self.cursors[self.current].term.as_ref();
-        (
-            self.current,
-            self.connection,
-            term.map_or(0, |it| it.number),
-        )
+        Source {
+            link: self.current,
+            connection: self.connection,
+            term: term.map_or(0, |it| it.number),
+        }
     }
 
     /// Calls `with` with the link that brought the last message, and the number of its connection.

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use zmesh_core::memory::Usage;
 
 use crate::zmtp::CloseReason;
+use crate::zmtp::pipe::Partial;
 
 /// Messages up to this size are always read.
 const SMALL_BYTES: usize = 64 << 10;
@@ -113,9 +114,9 @@ impl<'a> Hold<'a> {
         self.is_waiting
     }
 
-    /// Records the state after a read: `bytes` of a message have arrived, and the message has at
-    /// least `need` bytes. `is_next` says that the previous message has ended.
-    pub(crate) fn update(&mut self, (bytes, need): (usize, usize), is_next: bool) {
+    /// Records the state after a read: `is_next` says that the previous message has ended.
+    pub(crate) fn update(&mut self, partial: Partial, is_next: bool) {
+        let Partial { bytes, need } = partial;
         let all = self.all;
         let is_large = need > SMALL_BYTES;
         self.withdraw();
@@ -222,7 +223,7 @@ impl<'a> Hold<'a> {
 impl Drop for Hold<'_> {
     fn drop(&mut self) {
         self.set_waiting(false);
-        self.update((0, 0), true);
+        self.update(Partial::default(), true);
     }
 }
 
@@ -234,7 +235,7 @@ mod tests {
 
     fn begun(all: &Incomplete, bytes: usize, need: usize) -> Hold<'_> {
         let mut hold = Hold::new(all, false);
-        hold.update((bytes, need), false);
+        hold.update(Partial { bytes, need }, false);
         hold
     }
 
@@ -260,7 +261,13 @@ mod tests {
         assert_eq!(waiting.may_grow(), Ok(false));
         assert!((0..100).all(|_| waiting.check(false).is_ok()));
         assert_eq!(stalled.check(true), Err(CloseReason::IncompleteMessage));
-        stalled.update((51 * MIB, 60 * MIB), false);
+        stalled.update(
+            Partial {
+                bytes: 51 * MIB,
+                need: 60 * MIB,
+            },
+            false,
+        );
         assert_eq!(stalled.check(true), Ok(()));
     }
 
@@ -293,7 +300,13 @@ mod tests {
         let _others: Vec<Hold<'_>> = (0..24).map(|_| begun(&all, MIB - 1, MIB)).collect();
         for is_restricted in [false, true] {
             let mut hold = Hold::new(&all, is_restricted);
-            hold.update((100, 2 * MIB), false);
+            hold.update(
+                Partial {
+                    bytes: 100,
+                    need: 2 * MIB,
+                },
+                false,
+            );
             assert_eq!(hold.may_grow(), Ok(false));
         }
     }
@@ -304,7 +317,13 @@ mod tests {
             let (all, mut holds) = (Incomplete::new(8 * MIB), Vec::new());
             loop {
                 let mut hold = Hold::new(&all, is_restricted);
-                hold.update((READ_BYTES, 60 * MIB), false);
+                hold.update(
+                    Partial {
+                        bytes: READ_BYTES,
+                        need: 60 * MIB,
+                    },
+                    false,
+                );
                 if hold.may_grow().is_err() {
                     assert_eq!(begun(&all, 100, MIB).may_grow(), Ok(true));
                     return all.bytes.get() / MIB;

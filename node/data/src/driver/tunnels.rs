@@ -16,13 +16,23 @@ use super::Driver;
 #[derive(Debug, Default)]
 pub struct TunnelTasks {
     wakers: RefCell<BTreeMap<TunnelId, Rc<Notify>>>,
-    dials: RefCell<VecDeque<(TunnelId, String, String)>>,
+    dials: RefCell<VecDeque<Dial>>,
     /// The fingerprints of the connections that this node has dialed.
     dialed: RefCell<BTreeMap<TunnelId, String>>,
     ahead_bytes: Cell<usize>,
     busy_until: Cell<Time>,
     dial_due: Notify,
     bytes: Cell<[u64; 2]>,
+}
+
+/// A connection of a tunnel that this node must dial.
+#[derive(Debug)]
+pub(crate) struct Dial {
+    pub(crate) id: TunnelId,
+    /// The name of the tunnel.
+    pub(crate) name: String,
+    /// The fingerprint of the client.
+    pub(crate) client: String,
 }
 
 impl TunnelTasks {
@@ -54,9 +64,8 @@ impl TunnelTasks {
         &self.busy_until
     }
 
-    /// Waits for the next connection that this node must dial. Returns its id, the name of its
-    /// tunnel, and the fingerprint of its client.
-    pub(crate) async fn next_dial(&self) -> (TunnelId, String, String) {
+    /// Waits for the next connection that this node must dial.
+    pub(crate) async fn next_dial(&self) -> Dial {
         loop {
             if let Some(dial) = self.dials.borrow_mut().pop_front() {
                 return dial;
@@ -86,7 +95,7 @@ impl TunnelTasks {
     }
 
     pub(super) fn dial(&self, id: TunnelId, name: String, client: String) {
-        self.dials.borrow_mut().push_back((id, name, client));
+        self.dials.borrow_mut().push_back(Dial { id, name, client });
         self.dial_due.notify_one();
     }
 }

@@ -80,10 +80,11 @@ enum Undialed {
 /// Connects to a server whenever the core asks for it.
 pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
     loop {
-        let (id, name, client) = driver.tunnels.next_dial().await;
+        let next = driver.tunnels.next_dial().await;
         let driver = Rc::clone(&driver);
         spawn_local(async move {
-            if let Err(error) = dial(&driver, id, &name, &client).await {
+            let id = next.id;
+            if let Err(error) = dial(&driver, id, &next.name, &next.client).await {
                 let at_node = |text| format!("at {}: {text}", driver.me.name);
                 driver.tunnel(|tunnels| {
                     match error {

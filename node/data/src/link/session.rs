@@ -303,7 +303,7 @@ impl<'a> Link<'a> {
         let filled = self.compressor.as_mut().map(|compressor| {
             compressor.fill(driver, pipe, |packer| {
                 let has_room = |it: &Packer| it.waiting_bytes() < PIECE_BYTES;
-                take_messages(driver, (peer, side), packer, has_room, Packer::add);
+                take_messages(driver, peer, side, packer, has_room, Packer::add);
             })
         });
         match filled.unwrap_or(Filled::Uncompressed) {
@@ -312,7 +312,7 @@ impl<'a> Link<'a> {
                 is_all: false,
             },
             Filled::Uncompressed => {
-                take_messages(driver, (peer, side), pipe, Pipe::has_room, Pipe::queue)
+                take_messages(driver, peer, side, pipe, Pipe::has_room, Pipe::queue)
             }
         }
     }
@@ -413,12 +413,12 @@ impl<'a> Link<'a> {
             core.handle(arrival, now);
             spans.iter().try_for_each(|span| {
                 let Some(block) = block_of(&chunk, span) else {
-                    return pass(core, (peer, side), &chunk, span, now);
+                    return pass(core, peer, side, &chunk, span, now);
                 };
                 let arena = &mut self.driver.arena.borrow_mut();
                 for it in self.unpacker.unpack(block, arena, self.limits)? {
                     for span in &it.spans {
-                        pass(core, (peer, side), &it.chunk, span, now)?;
+                        pass(core, peer, side, &it.chunk, span, now)?;
                     }
                 }
                 Ok(())
@@ -433,7 +433,8 @@ impl<'a> Link<'a> {
 /// Moves messages from the core to a queue while the queue has room.
 fn take_messages<Q>(
     driver: &Driver,
-    (peer, side): (Instance, Side),
+    peer: Instance,
+    side: Side,
     queue: &mut Q,
     has_room: impl Fn(&Q) -> bool,
     add: impl Fn(&mut Q, Bytes),
@@ -473,7 +474,8 @@ fn take_messages<Q>(
 /// Passes a received message to the core.
 fn pass(
     core: &mut Core,
-    (peer, side): (Instance, Side),
+    peer: Instance,
+    side: Side,
     chunk: &Bytes,
     span: &Span,
     now: Time,

@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::Ready;
 
 use super::curve::stream::Encrypted;
+use super::pipe::Partial;
 use super::tls::Records;
 use super::transport::Transport;
 
@@ -52,10 +53,10 @@ impl Encryption {
     }
 
     /// An incomplete TLS record is so short that it counts as nothing.
-    pub(super) fn incomplete(&self) -> (usize, usize) {
+    pub(super) fn incomplete(&self) -> Partial {
         match self {
             Self::Curve(curve) => curve.incomplete(),
-            Self::Tls(_) => (0, 0),
+            Self::Tls(_) => Partial::default(),
         }
     }
 

@@ -45,6 +45,15 @@ pub(crate) struct Pipe {
     is_full: bool,
 }
 
+/// A message whose end has not arrived.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Partial {
+    /// How many of its bytes have arrived.
+    pub(crate) bytes: usize,
+    /// Its minimum total size.
+    pub(crate) need: usize,
+}
+
 impl Pipe {
     /// Wraps a connection after its handshake. `cipher` is set if the connection uses CURVE.
     pub(crate) fn new(
@@ -229,13 +238,14 @@ impl Pipe {
         drained
     }
 
-    /// How many bytes of an incomplete message have arrived, and its minimum total size.
-    pub(crate) fn incomplete(&self) -> (usize, usize) {
+    pub(crate) fn incomplete(&self) -> Partial {
         let kept = self.intake.kept();
-        let need = self.intake.need();
         let sealed = self.encrypted.as_ref().map(|it| it.incomplete());
-        let (sealed, sealed_need) = sealed.unwrap_or_default();
-        (kept + sealed, need.max(kept + sealed_need))
+        let sealed = sealed.unwrap_or_default();
+        Partial {
+            bytes: kept + sealed.bytes,
+            need: self.intake.need().max(kept + sealed.need),
+        }
     }
 
     /// Limits how many bytes the kernel holds that the remote host has not acked.

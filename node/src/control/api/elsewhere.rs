@@ -179,8 +179,14 @@ impl Other {
     /// The body of a successful GET. The body may contain a large message.
     pub(super) async fn get(&self, path: &str) -> Option<Bytes> {
         let address = &self.client;
-        let request = (Method::GET, path, Bytes::new());
-        let answer = exchange(address, Some(self), request, MAX_BYTES);
+        let answer = exchange(
+            address,
+            Some(self),
+            Method::GET,
+            path,
+            Bytes::new(),
+            MAX_BYTES,
+        );
         let (status, body) = within(self.timeout, address, answer).await.ok()?;
         (status == StatusCode::OK).then(|| body.into())
     }
@@ -202,7 +208,7 @@ impl Other {
         path: &str,
         body: Bytes,
     ) -> Result<Reply, String> {
-        let answer = exchange(&self.client, Some(self), (method, path, body), MAX_BYTES);
+        let answer = exchange(&self.client, Some(self), method, path, body, MAX_BYTES);
         within(TRANSFER_TIMEOUT, self.route().0, answer).await
     }
 }
@@ -223,7 +229,7 @@ pub(super) async fn ask(
     path: &str,
     timeout: Duration,
 ) -> Result<Reply, String> {
-    let answer = exchange(address, other, (method, path, Bytes::new()), ANSWER_BYTES);
+    let answer = exchange(address, other, method, path, Bytes::new(), ANSWER_BYTES);
     within(timeout, other.map_or(address, |it| it.route().0), answer).await
 }
 
@@ -248,7 +254,9 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 async fn exchange(
     address: &str,
     other: Option<&Other>,
-    (method, path, body): (Method, &str, Bytes),
+    method: Method,
+    path: &str,
+    body: Bytes,
     max_bytes: usize,
 ) -> Result<Reply, Failure> {
     let stream = match other {

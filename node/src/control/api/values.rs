@@ -260,7 +260,7 @@ async fn here(
         })
     };
 
-    let (read, ages, partitions) = shared.data.ask(ask).await.ok_or(Stopping)?;
-    let page = Page::of_own(read, bytes, &client.account);
+    let ((topics, next), ages, partitions) = shared.data.ask(ask).await.ok_or(Stopping)?;
+    let page = Page::of_own(topics, next, bytes, &client.account);
     Ok((page.with_ages(ages), partitions))
 }

@@ -4,7 +4,7 @@ use zmesh_core::queues::DropReason;
 
 use crate::findings::catalogue::*;
 use crate::findings::words::{bytes, counted, duration, some_of, tasks, thousands};
-use crate::findings::{Facts, Finding};
+use crate::findings::{Facts, Finding, QueueDrops};
 use crate::report::current::{BlockedTopic, Queue, Worker};
 
 /// How long a new replica may take to complete after a node has joined or left. A large replica may
@@ -230,7 +230,12 @@ fn broken_workers(queue: &Queue) -> Option<Finding> {
     })
 }
 
-fn dropped((name, why, count): &(String, DropReason, u64)) -> Finding {
+fn dropped(drops: &QueueDrops) -> Finding {
+    let QueueDrops {
+        queue: name,
+        why,
+        count,
+    } = drops;
     match why {
         DropReason::NoRoom => {
             let letters = counted(*count, "dead letter");

@@ -127,7 +127,7 @@ impl Session<'_> {
             // processed.
             Ok(Read::Closed) | Err(_) => self.ahead.end(),
         }
-        self.ahead.set_partial(self.pipe.incomplete().0);
+        self.ahead.set_partial(self.pipe.incomplete().bytes);
         Ok(())
     }
 

@@ -86,7 +86,7 @@ impl Session<'_> {
             unwritten: self.pipe.unwritten(),
             has_room: self.pipe.has_room(),
             received: self.handle.received_messages.get(),
-            incomplete: self.pipe.incomplete().1,
+            incomplete: self.pipe.incomplete().need,
             is_drained: self.drained,
             is_throttled: self.is_throttled,
             is_read: self.is_read,

@@ -62,8 +62,14 @@ impl Link<'_> {
     /// Wakes a dialed link if the core has a message for it, and queues that message.
     pub(super) fn wake_for_message(&mut self, peer: Instance) -> Taken {
         let mut message = Vec::new();
-        let link = (peer, Side::Dialed);
-        let taken = take_messages(self.driver, link, &mut message, Vec::is_empty, Vec::push);
+        let taken = take_messages(
+            self.driver,
+            peer,
+            Side::Dialed,
+            &mut message,
+            Vec::is_empty,
+            Vec::push,
+        );
         if !taken.is_any {
             return taken;
         }

@@ -13,6 +13,7 @@ use super::cipher::Cipher;
 use super::opener::Opener;
 use super::sealer::Sealer;
 use crate::offload::{Lendable, WORTHWHILE_BYTES};
+use crate::zmtp::pipe::Partial;
 
 /// Minimum free space for a read. Smaller reads would need more system calls.
 const READ_BYTES: usize = 64 << 10;
@@ -128,16 +129,22 @@ impl Encrypted {
     }
 
     /// How many received bytes are waiting, and how many are needed before they can be passed on.
-    pub(crate) fn incomplete(&self) -> (usize, usize) {
+    pub(crate) fn incomplete(&self) -> Partial {
         let Some(opener) = self.opener.peek() else {
-            return (self.lent_bytes, self.lent_bytes);
+            return Partial {
+                bytes: self.lent_bytes,
+                need: self.lent_bytes,
+            };
         };
         let need = match opener.open.len() {
             0 => opener.need(0, self.most).unwrap_or_default(),
             _ => 0,
         };
         let waiting = opener.open.len() + opener.incoming.len();
-        (waiting, need.max(waiting))
+        Partial {
+            bytes: waiting,
+            need: need.max(waiting),
+        }
     }
 
     /// Whether a decrypted frame or an error is waiting. The socket does not signal these as

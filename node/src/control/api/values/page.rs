@@ -50,7 +50,8 @@ struct Head {
 impl Page {
     /// A page of this node's first topics, up to about `enough` bytes.
     pub(super) fn of_own(
-        (mut topics, mut next): (Vec<Topic>, Option<Bytes>),
+        mut topics: Vec<Topic>,
+        mut next: Option<Bytes>,
         enough: usize,
         account: &Arc<Account>,
     ) -> Self {
@@ -246,7 +247,7 @@ mod tests {
             )
         };
         let topics = letters.bytes().map(topic).collect();
-        Page::of_own((topics, None), enough, &account())
+        Page::of_own(topics, None, enough, &account())
     }
 
     #[test]
