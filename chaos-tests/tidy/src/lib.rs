@@ -96,6 +96,20 @@ pub fn functions(text: &str) -> Vec<(usize, usize)> {
     found
 }
 
+/// The first line of each function that has a tuple as a parameter.
+pub fn tuple_parameters(text: &str) -> Vec<usize> {
+    let lines: Vec<&str> = text.lines().collect();
+    let has_tuple = |start: &usize| {
+        let ends = |line: &&str| line.ends_with(['{', ';', '}']);
+        let rest = &lines[*start..];
+        let length = rest.iter().position(ends).unwrap_or(0) + 1;
+        let mut types = rest[..length].iter().flat_map(|it| it.split(": (").skip(1));
+        types.any(|it| !it.starts_with(')'))
+    };
+    let starts = (0..lines.len()).filter(|it| begins_function(lines[*it]));
+    starts.filter(has_tuple).map(|it| it + 1).collect()
+}
+
 fn begins_function(line: &str) -> bool {
     let line = line.trim_start();
     let restricted = line.strip_prefix("pub(").and_then(|it| it.split_once(')'));
@@ -234,6 +248,12 @@ mod tests {
         for start in ["", "pub ", "pub(super) ", "pub(in crate::queues) const "] {
             assert_eq!(functions(&format!("{start}fn f() {{\n}}\n")), [(1, 2)]);
         }
+    }
+
+    #[test]
+    fn a_tuple_counts_as_a_parameter_but_not_as_a_result() {
+        let text = "fn a(\n(b, c): (B, C),\n) {\n}\nfn d(e: ()) -> (F, G) {\nlet h: (F, G);\n}";
+        assert_eq!(tuple_parameters(text), [1]);
     }
 
     #[test]

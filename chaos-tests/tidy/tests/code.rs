@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use zmesh_tidy::{
     Source, code, count_code, files, functions, gives_up, has_word, metric_names, own_dependencies,
-    root, test_modules, used_modules,
+    root, test_modules, tuple_parameters, used_modules,
 };
 
 /// Comments and blank lines do not count, so that no limit is a reason to leave them out.
@@ -171,6 +171,25 @@ fn functions_are_short() {
                     "{path}:{line}: a function of {length} lines of code"
                 ));
             }
+        }
+    }
+    expect_none(complaints);
+}
+
+#[test]
+fn no_parameter_of_the_product_is_a_tuple() {
+    let sources = rust();
+    let tests = test_modules(&sources);
+    let mut complaints = Vec::new();
+    for Source { path, text } in &sources {
+        if !path.contains("/src/") || path.starts_with("chaos-tests/") || tests.contains(path) {
+            continue;
+        }
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        for line in tuple_parameters(product) {
+            complaints.push(format!(
+                "{path}:{line}: give the tuple a type, or pass its members"
+            ));
         }
     }
     expect_none(complaints);
