@@ -78,11 +78,23 @@ pub(super) fn worst_form(name: &str) -> &str {
 
 /// The key by which findings of several nodes are deduplicated. A milder form of a finding has the
 /// same key.
-fn identity(finding: &Finding) -> (String, String, String) {
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Identity {
+    name: String,
+    subject: String,
+    /// Empty if the finding is not about one node.
+    node: String,
+}
+
+fn identity(finding: &Finding) -> Identity {
     let name = worst_form(&finding.name);
     let is_of_one_node = catalogue::named(name).is_none_or(|it| it.about.is_of_one_node());
     let node = if is_of_one_node { &finding.node } else { "" };
-    (name.into(), finding.subject.clone(), node.into())
+    Identity {
+        name: name.into(),
+        subject: finding.subject.clone(),
+        node: node.into(),
+    }
 }
 
 /// Computes the findings of a node of 0.2.0 from its overview. Commands still query edges of that

@@ -135,10 +135,10 @@ impl Queues {
 
     /// The size of each queue.
     pub(crate) fn sizes(&self) -> impl Iterator<Item = QueueSize<'_>> {
-        self.owner.named_copies().map(|(name, it)| QueueSize {
+        self.owner.named_copies().map(|(name, copy)| QueueSize {
             queue: name,
-            waiting: it.store.len() - it.store.dead(),
-            dead: it.store.dead(),
+            waiting: copy.store.len() - copy.store.dead(),
+            dead: copy.store.dead(),
         })
     }
 

@@ -36,10 +36,10 @@ struct Row {
 impl Recent {
     pub(super) fn of(stored: &Rows) -> Self {
         let rows = stored.recent.iter();
-        let rows = VecDeque::from_iter(rows.map(|(key, it)| Row {
+        let rows = VecDeque::from_iter(rows.map(|(key, ids)| Row {
             number: *key,
-            written_at: it.written_at,
-            keys: it.len(),
+            written_at: ids.written_at,
+            keys: ids.len(),
         }));
         let ids = rows.iter().map(|it| it.keys).sum();
         Self { rows, ids }

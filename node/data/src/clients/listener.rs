@@ -271,7 +271,11 @@ async fn shake_hands(
         // instead of dropping messages.
         let waits = pending.property(TOPIC).is_some();
         let told = pending.property(ENDPOINT);
-        let (mut remote, cipher, kind) = answer(driver, pending, &mut stream, endpoint).await?;
+        let Accepted {
+            mut remote,
+            cipher,
+            kind,
+        } = answer(driver, pending, &mut stream, endpoint).await?;
         if let Some(stream) = transport.stream().filter(|_| kind == ClientKind::Uplink) {
             // An uplink needs no TCP keepalive. It has its own pings, at a rate that the edge
             // chooses.
@@ -357,13 +361,20 @@ async fn refuse(
     error.into()
 }
 
+/// A client whose handshake has succeeded.
+struct Accepted {
+    remote: Remote,
+    cipher: Option<Cipher>,
+    kind: ClientKind,
+}
+
 /// Accepts or refuses a client by its socket type.
 async fn answer(
     driver: &Driver,
     pending: Pending,
     stream: &mut impl Io,
     endpoint: Option<&Rc<EndpointState>>,
-) -> Result<(Remote, Option<Cipher>, ClientKind), HandshakeError> {
+) -> Result<Accepted, HandshakeError> {
     let instance = driver.me.instance.0.to_string();
     let identity = [
         (CLUSTER, driver.me.cluster.as_bytes()),
@@ -409,7 +420,11 @@ async fn answer(
         },
         other => other,
     };
-    Ok((remote, cipher, kind))
+    Ok(Accepted {
+        remote,
+        cipher,
+        kind,
+    })
 }
 
 /// The topic or queue that a client names in its READY command, if the client has no permission for

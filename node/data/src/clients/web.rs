@@ -47,7 +47,11 @@ async fn serve_client(driver: Rc<Driver>, client: WebClient) {
 
 async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
     let closer = client.local.closer();
-    let (counterpart, kind, grant) = match check(driver, &client).await {
+    let Checked {
+        counterpart,
+        kind,
+        grant,
+    } = match check(driver, &client).await {
         Ok(admitted) => admitted,
         Err(refusal) => {
             let reason = refusal.reason;
@@ -109,11 +113,16 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
     })
 }
 
+/// A client that has passed the admission checks.
+struct Checked {
+    /// The socket type with which the node answers.
+    counterpart: &'static str,
+    kind: ClientKind,
+    grant: Grant,
+}
+
 /// Applies the admission checks that all clients must pass, whatever their protocol.
-async fn check(
-    driver: &Driver,
-    client: &WebClient,
-) -> Result<(&'static str, ClientKind, Grant), Refusal> {
+async fn check(driver: &Driver, client: &WebClient) -> Result<Checked, Refusal> {
     await_ready(driver).await?;
     let refusal = |reason| move |text| Refusal { reason, text };
     let grant = client.info.grant(&driver.guards.borrow(), client.peer.ip());
@@ -129,5 +138,9 @@ async fn check(
         note_denied_work(driver, Peer::Tcp(client.peer), Some(rule), right, name);
         return Err(refusal(CloseReason::Denied)(right.denial(name)));
     }
-    Ok((counterpart, kind, grant))
+    Ok(Checked {
+        counterpart,
+        kind,
+        grant,
+    })
 }

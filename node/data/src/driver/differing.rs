@@ -34,8 +34,7 @@ pub(crate) async fn report(driver: Rc<Driver>) {
 
         let differences = driver.read(|core| core.rules().differences(driver.now()));
         let is_reported = |new: &Difference| {
-            let is_same =
-                |old: &Difference| subject(old) == subject(new) && old.values == new.values;
+            let is_same = |old: &Difference| has_same_subject(old, new) && old.values == new.values;
             reported.iter().any(is_same)
         };
         let new = differences.iter().filter(|it| !is_reported(it));
@@ -48,13 +47,14 @@ pub(crate) async fn report(driver: Rc<Driver>) {
     }
 }
 
-/// The setting, with its prefix and its queue.
-fn subject(it: &Difference) -> (&str, Option<&str>, Option<&str>) {
-    (&it.setting, it.prefix.as_deref(), it.queue.as_deref())
+fn has_same_subject(one: &Difference, other: &Difference) -> bool {
+    one.setting == other.setting && one.prefix == other.prefix && one.queue == other.queue
 }
 
 fn report_difference(events: &Events, difference: &Difference) {
-    let (setting, prefix, queue) = subject(difference);
+    let setting = difference.setting.as_str();
+    let prefix = difference.prefix.as_deref();
+    let queue = difference.queue.as_deref();
     let fields = [("prefix", prefix), ("queue", queue)].into_iter();
     let fields = fields.filter_map(|(name, value)| Some((name, value?.to_string())));
     let fields: Vec<_> = fields.collect();

@@ -8,7 +8,11 @@ use crate::report::EventKind;
 
 /// Logs that a seed has refused this node.
 pub(super) fn log_refused(by: &str, reason: &Refusal) {
-    let (joiner, seed, remedy) = difference(reason);
+    let Mismatch {
+        joiner,
+        seed,
+        remedy,
+    } = mismatch(reason);
     tracing::warn!(
         by,
         ours = joiner,
@@ -19,7 +23,11 @@ pub(super) fn log_refused(by: &str, reason: &Refusal) {
 
 /// Logs that this node has refused another one.
 pub(super) fn log_refused_other(name: &str, address: &str, reason: &Refusal) {
-    let (joiner, seed, remedy) = difference(reason);
+    let Mismatch {
+        joiner,
+        seed,
+        remedy,
+    } = mismatch(reason);
     tracing::warn!(
         name,
         address,
@@ -29,18 +37,30 @@ pub(super) fn log_refused_other(name: &str, address: &str, reason: &Refusal) {
     );
 }
 
-/// The values of the joining node and of the seed, and the remedy.
-fn difference(reason: &Refusal) -> (String, String, &'static str) {
+/// A setting in which a joining node and its seed differ.
+struct Mismatch {
+    joiner: String,
+    seed: String,
+    remedy: &'static str,
+}
+
+fn mismatch(reason: &Refusal) -> Mismatch {
     match reason {
-        Refusal::Cluster { joiner, seed } => {
-            let remedy = "all nodes of a mesh need the same `cluster`";
-            (joiner.clone(), seed.clone(), remedy)
-        }
-        Refusal::Version { joiner, seed } => (joiner.to_string(), seed.to_string(), UPGRADE_REMEDY),
-        Refusal::Partitions { joiner, seed } => {
-            let remedy = "all nodes of a mesh need the same number of partitions";
-            (joiner.to_string(), seed.to_string(), remedy)
-        }
+        Refusal::Cluster { joiner, seed } => Mismatch {
+            joiner: joiner.clone(),
+            seed: seed.clone(),
+            remedy: "all nodes of a mesh need the same `cluster`",
+        },
+        Refusal::Version { joiner, seed } => Mismatch {
+            joiner: joiner.to_string(),
+            seed: seed.to_string(),
+            remedy: UPGRADE_REMEDY,
+        },
+        Refusal::Partitions { joiner, seed } => Mismatch {
+            joiner: joiner.to_string(),
+            seed: seed.to_string(),
+            remedy: "all nodes of a mesh need the same number of partitions",
+        },
     }
 }
 

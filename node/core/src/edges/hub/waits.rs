@@ -58,10 +58,10 @@ impl Waits {
         let me = context.base.mesh().me().0;
         let now = context.now;
         let own = self.edges.iter().filter(|it| it.1.0 == me);
-        let own = Vec::from_iter(own.map(|(key, it)| EdgeWaits {
+        let own = Vec::from_iter(own.map(|(key, known)| EdgeWaits {
             key: key.clone(),
             node: me,
-            waits: it.1.read(now).collect(),
+            waits: known.1.read(now).collect(),
         }));
         if !own.is_empty() {
             let notice = Notice::EdgeWaits(own);

@@ -143,9 +143,9 @@ impl Latest {
     }
 
     fn find(&self, name: &[u8]) -> Option<Revision> {
-        let known = self.get(name).map(|it| Revision {
-            stamp: it.stamp,
-            version: it.version,
+        let known = self.get(name).map(|latest| Revision {
+            stamp: latest.stamp,
+            version: latest.version,
         });
         known.or_else(|| self.deletions.get(name))
     }

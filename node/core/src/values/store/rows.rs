@@ -163,10 +163,10 @@ pub(super) fn topic_rows(
         fingerprint: topic.fingerprint,
     };
 
-    let rank = |it: &topic::Entry| Rank {
-        stamp: it.stamp,
-        origin: it.origin.0,
-        number: it.number,
+    let rank = |entry: &topic::Entry| Rank {
+        stamp: entry.stamp,
+        origin: entry.origin.0,
+        number: entry.number,
     };
     let Some(first) = topic.all().next() else {
         let stay_from = None;
