@@ -90,14 +90,14 @@ impl Keeper {
     pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
         self.profile.as_ref().is_some_and(|profile| {
             profile.mirrored.covers(prefix)
-                || !may_ask(prefix, sessions) && profile.unconfirmed.covers(prefix)
+                || !may_ask(prefix, sessions) && profile.unconfirmed.contains(prefix)
         })
     }
 
     /// Whether the edge cannot ask the hub for this topic, but may have written it itself.
     pub(super) fn may_have_written(&self, name: &[u8], sessions: &Sessions) -> bool {
-        let profile = self.profile.as_ref();
-        !may_ask(name, sessions) && profile.is_some_and(|it| it.written.covers(name))
+        let covers = |it: &Profile| it.written.covers(name) || it.unconfirmed.covers(name);
+        !may_ask(name, sessions) && self.profile.as_ref().is_some_and(covers)
     }
 
     /// Whether the edge also has a value of that topic. Only the node that runs the exchange knows.

@@ -298,3 +298,23 @@ fn prefixes_that_are_shortened_again_bring_no_topics_of_other_sites() {
     }
     assert_eq!(world.topics_at(A), 3000);
 }
+
+#[test]
+fn an_offline_edge_does_not_deny_a_longer_topic_of_another_site() {
+    for is_online in [true, false] {
+        let mut world = World::new(&[1, 1]);
+        world.publish(HUB, "v10 hub");
+        if !is_online {
+            world.cut(A);
+        }
+        world.pass(1);
+        world.publish(A, "v1 edge");
+        world.publish(A, "v11 edge");
+        world.pass(5);
+
+        world.cut(A);
+        world.pass(1);
+        assert_error(&world.ask(A, "$zmesh.get v10"), "timeout");
+        assert_eq!(world.get(A, "v11"), ["v11 edge"]);
+    }
+}
