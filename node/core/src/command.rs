@@ -3,6 +3,7 @@
 mod majordomo;
 mod names;
 mod push;
+mod reply;
 mod request;
 #[cfg(test)]
 mod tests;
@@ -16,6 +17,7 @@ pub(crate) use self::majordomo::{ClientFormat, Header, Side, Version, WorkerForm
 pub(crate) use self::names::is_management;
 pub use self::names::{wrong_queue_name, wrong_service_name, wrong_worker_name};
 pub(crate) use self::push::{Cancel, QueueCommand, is_queue_command};
+pub(crate) use self::reply::{Form, Refusal, Reply};
 pub use self::timers::MAX_DELAY;
 use crate::mesh::Time;
 use crate::names::{RESERVED_RULE, groups, is_reserved};

@@ -24,9 +24,11 @@
 //! Copies are merged, never replaced (`copies`), and each copy reaches the owner (`offers`). Copies
 //! wait for their turn (`transfers`), and move through a `window` for each node (`sending`). A disk
 //! is one more copy (`stored`), and acks wait for it (`syncs`). `timers` lists the effects of time.
-//! Followers continue from a cursor (`reads`).
+//! Followers continue from a cursor (`reads`). At a client's node, `asking` runs its gets and
+//! reads.
 
 mod answers;
+pub(crate) mod asking;
 mod backup;
 mod budget;
 mod claims;
@@ -36,7 +38,6 @@ mod copies;
 pub(crate) mod deleting;
 mod dispatch;
 mod fetches;
-pub(crate) mod get;
 mod history;
 mod log;
 mod loss;

@@ -5,8 +5,8 @@ use zmesh_zmtp::excess::Excess;
 use zmesh_zmtp::frames::Span;
 
 use super::Services;
-use super::reply::Reply;
-use super::verbs::{self, Sender, Verb, Wrong};
+use super::verbs::{self, Sender, Verb};
+use crate::command::{Refusal, Reply};
 use crate::mesh::{ClientId, Time};
 use crate::settings::ClientRule;
 use crate::wire::services::RequestId;
@@ -61,7 +61,7 @@ impl Services {
             Some(Verb::Fail { id, reason }) => match RequestId::parse(&id) {
                 Some(id) => workers.fail(context, client, id, &reason),
                 None if id == "$zmesh.error" => {}
-                None => context.refuse(client, &Wrong::plain(NO_FAILED_REQUEST.into())),
+                None => context.refuse(client, &Refusal::plain(NO_FAILED_REQUEST.into())),
             },
             Some(Verb::Get(get)) => self.gets.begin(context, client, get),
             Some(Verb::Read(read)) => {
@@ -71,7 +71,7 @@ impl Services {
             Some(Verb::Storage(query)) => query.answer(context, &mut self.gets.orders, client),
             Some(Verb::Expired { id }) => match RequestId::parse(&id) {
                 Some(id) => workers.expire(context, client, id),
-                None => context.refuse(client, &Wrong::plain(NO_EXPIRED_REQUEST.into())),
+                None => context.refuse(client, &Refusal::plain(NO_EXPIRED_REQUEST.into())),
             },
             Some(Verb::Timeout(timeout)) => {
                 if let Some(state) = context.clients.get_mut(&client) {
@@ -95,7 +95,7 @@ impl Services {
                 // The worker has replied to an error message as if that were a request. Ignore the
                 // reply, because answering it with another error could cause an endless loop.
                 None if id == "$zmesh.error" => {}
-                None => context.refuse(client, &Wrong::plain(NO_REQUEST.into())),
+                None => context.refuse(client, &Refusal::plain(NO_REQUEST.into())),
             },
             Some(Verb::Majordomo(format, command)) => {
                 self.majordomo
@@ -155,7 +155,7 @@ impl Services {
                 | Verb::Withdraw(_),
             ) => Reply::PLAIN,
         };
-        context.refuse(client, &Wrong { reply, text });
+        context.refuse(client, &Refusal { reply, text });
         self.dispatch_local();
     }
 

@@ -6,9 +6,9 @@ use zmesh_zmtp::frames::{Span, frames};
 
 use super::Services;
 use super::client::Client;
-use super::reply::{Form, Reply};
 use super::verbs::{Request, Sender};
 use super::workers::{Offer, Socket};
+use crate::command::{Form, Reply};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::services::Waiting;
 use crate::workers::ReplyQueue;

@@ -7,12 +7,12 @@ use zmesh_zmtp::frames::{Item, Span, WIDEST, frames, item_at};
 
 use super::Services;
 use super::context::Context;
-use super::gets::Get;
 use super::verbs::{self, Verb};
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{MAX_DEADLINE, Right};
+use crate::values::asking::Get;
 use crate::wire::services::{Code, RequestId};
 
 /// Decides at an edge which requests go to the hub, and which stay in the edge.

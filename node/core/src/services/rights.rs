@@ -5,8 +5,8 @@ use bytes::Bytes;
 
 use super::context::Context;
 use super::majordomo::WorkerCommand;
-use super::reply::Reply;
 use super::verbs::{Request, Verb};
+use crate::command::Reply;
 use crate::mesh::ClientId;
 use crate::output::Output;
 use crate::settings::{ClientRule, Right};

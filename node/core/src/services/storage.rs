@@ -6,9 +6,7 @@ use zmesh_zmtp::frames::last_frame;
 use zmesh_zmtp::parts::Parts;
 
 use super::context::Context;
-use super::reply::{Form, Reply};
-use super::verbs::Wrong;
-use crate::command::MAX_NAME_BYTES;
+use crate::command::{Form, MAX_NAME_BYTES, Refusal, Reply};
 use crate::mesh::ClientId;
 use crate::pubsub::Orders;
 
@@ -21,12 +19,12 @@ pub(super) struct StorageQuery {
 }
 
 impl StorageQuery {
-    pub(super) fn parse(message: &Parts<'_>, mut reply: Reply) -> Result<Self, Wrong> {
+    pub(super) fn parse(message: &Parts<'_>, mut reply: Reply) -> Result<Self, Refusal> {
         let id = message.get(1).filter(|it| it.len() <= MAX_NAME_BYTES);
         reply.form = id.clone().map_or(Form::Plain, Form::Named);
         match (id, message.get(2), message.count()) {
             (Some(_), Some(topic), 3) => Ok(Self { reply, topic }),
-            _ => Err(Wrong {
+            _ => Err(Refusal {
                 reply,
                 text: FORMAT.into(),
             }),

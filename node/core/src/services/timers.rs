@@ -1,4 +1,4 @@
-//! The timers of requests, workers and gets.
+//! The timers of requests and workers.
 //!
 //! Services have no common tick. Each role reports its next deadline, and ticks only while work
 //! waits there. `Services::handle_timeout` ends late requests, sends retries and heartbeats, checks
@@ -106,29 +106,6 @@ pub(super) const IDLE_CONNECTION_TIMEOUT: Time = Time::from_secs(10);
 /// stops giving requests to slow workers, and waits for their replies before it disconnects other
 /// clients.
 pub(super) const SLOW_REQUEST_AFTER: Time = Time::from_millis(300);
-
-// Timers of `$zmesh.get`, which reads last values
-
-/// A client's read of last values (`$zmesh.get`) fails with `timeout` if it makes no progress for
-/// this long. Until then, the node asks the owners again for the unanswered partitions at each
-/// `READ_TICK` (250 ms).
-pub(super) const GET_TIMEOUT: Time = Time::from_secs(5);
-
-/// A get's request for a page counts against the node's limit of such requests for at most this
-/// long. So the requests for values that are still moving delay other gets only briefly.
-pub(super) const GET_TURN_LASTS: Time = Time::from_millis(500);
-
-/// A follower's read (`$zmesh.read`) waits this long for a new message, and is then answered
-/// without one. So a follower can tell a quiet topic from a silent node.
-pub(super) const READ_WAIT: Time = Time::from_secs(4);
-
-/// A follower that has left a page unread for this long is disconnected, if other reads wait for
-/// that memory. These are then served before their [`READ_TIMEOUT`].
-pub(super) const PAGE_STALLED_AFTER: Time = Time::from_secs(3);
-
-/// A follower's read fails with `timeout` if the topic's owner has not served it in this time. A
-/// read that a node has refused is repeated at the next `READ_TICK` (250 ms).
-pub(super) const READ_TIMEOUT: Time = READ_WAIT.saturating_add(GET_TIMEOUT);
 
 // Periods for the statistics of services, and for the findings about failing services
 

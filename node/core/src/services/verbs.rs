@@ -5,16 +5,15 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::{Span, frames};
 use zmesh_zmtp::parts::Parts;
 
-use super::gets::Get;
 use super::majordomo::WorkerCommand;
-use super::reads::Read;
-use super::reply::{Form, Reply};
 use super::storage::StorageQuery;
 use crate::command::{
-    ClientFormat, Command, Header, MAX_NAME_BYTES, Side, Version, WorkerFormat, wrong_service_name,
+    ClientFormat, Command, Form, Header, MAX_NAME_BYTES, Refusal, Reply, Side, Version,
+    WorkerFormat, wrong_service_name,
 };
 use crate::mesh::Time;
 use crate::names::{MAX_SERVICE_BYTES, id};
+use crate::values::asking::{Get, Read};
 use crate::{command, text};
 
 /// A client's request.
@@ -65,23 +64,6 @@ pub(super) enum Verb {
     Answer { id: Bytes, body: Bytes },
     /// A command of a Majordomo worker.
     Majordomo(WorkerFormat, WorkerCommand),
-}
-
-/// The error with which the node answers a client's invalid message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Wrong {
-    pub(super) reply: Reply,
-    /// The error text for the client: what is wrong with its message, and the correct format.
-    pub(super) text: String,
-}
-
-impl Wrong {
-    /// Creates an error that is sent without an envelope or a request id, because the client's
-    /// invalid message was not a request.
-    pub(super) fn plain(text: String) -> Self {
-        let reply = Reply::PLAIN;
-        Self { reply, text }
-    }
 }
 
 /// The error text for a worker or group member that connects through a ZeroMQ proxy, which is not
@@ -138,7 +120,7 @@ pub(super) enum Sender {
 }
 
 /// Parses a client's message, which lies at `span` in the read buffer `chunk`.
-pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, Wrong> {
+pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, Refusal> {
     let (address, content) = Address::take(chunk, span);
     let mut all = frames(chunk, content.range()).map(|(_, body)| &chunk[body]);
     let first = all.next().unwrap_or_default();
@@ -177,14 +159,14 @@ fn read(
     address: Address,
     is_numbered: bool,
     sender: Sender,
-) -> Result<Verb, Wrong> {
+) -> Result<Verb, Refusal> {
     let mut message = Parts::of(chunk, span);
     let reply = take_envelope(&mut message, address, is_numbered);
     let header = Header::read(message.first());
     let is_worker = header.as_ref().is_some_and(|it| it.side == Side::Worker);
     if sender == Sender::Proxy && (is_worker || is_of_workers(message.first())) {
         let text = NO_PROXY.into();
-        return Err(Wrong { reply, text });
+        return Err(Refusal { reply, text });
     }
     match header {
         Some(header) => {
@@ -213,7 +195,7 @@ fn is_for_req_sockets(first: &[u8]) -> bool {
 
 /// Parses a client's message in zmesh's own format, rather than Majordomo's: a request, a reply or
 /// a `$zmesh.…` command.
-fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wrong> {
+fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Refusal> {
     let first = message.get(0).unwrap_or_default();
     let is_command = first.starts_with(b"$zmesh.");
     // A worker can mistake an error from the node for a request, and answer with `$zmesh.error` as
@@ -239,7 +221,7 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wron
              sends [service, body…], [$zmesh.get, prefix] or [$zmesh.push, id, queue, body…]",
             text::of(&first[..first.len().min(64)])
         );
-        return Err(Wrong { reply, text });
+        return Err(Refusal { reply, text });
     }
 
     match &first[..] {
@@ -250,7 +232,7 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wron
 }
 
 /// Parses the commands for requests that nobody waits for.
-fn giving_up(message: &Parts<'_>, reply: Reply) -> Result<Verb, Wrong> {
+fn giving_up(message: &Parts<'_>, reply: Reply) -> Result<Verb, Refusal> {
     // One socket behind a proxy must not set the timeout of the others.
     let is_direct = reply.address.is_empty();
     let milliseconds = |text: &[u8]| str::from_utf8(text).ok()?.parse().ok();
@@ -267,11 +249,11 @@ fn giving_up(message: &Parts<'_>, reply: Reply) -> Result<Verb, Wrong> {
         let text = "the formats are [$zmesh.timeout, milliseconds], [address, $zmesh.withdraw] and \
                     [$zmesh.expired, request id]";
         let text = text.into();
-        Wrong { reply, text }
+        Refusal { reply, text }
     })
 }
 
-fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Wrong> {
+fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Refusal> {
     match Command::parse(message) {
         Ok(Command::Request {
             name,
@@ -318,19 +300,19 @@ fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Wrong> {
         Ok(Command::Unserve { service }) => Ok(Verb::Unserve { service }),
         Ok(_) => {
             let text = "this command is not about requests".into();
-            Err(Wrong { reply, text })
+            Err(Refusal { reply, text })
         }
         Err(command::Wrong { id, text }) => {
             if !id.is_empty() {
                 reply.form = Form::Named(id);
             }
-            Err(Wrong { reply, text })
+            Err(Refusal { reply, text })
         }
     }
 }
 
 /// Reads a message of a Majordomo client or worker.
-fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<Verb, Wrong> {
+fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<Verb, Refusal> {
     let version = header.version;
     let is_packed = !header.packed.is_empty();
     if header.side == Side::Worker {
@@ -362,14 +344,14 @@ fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<V
     let command = message.get(1).unwrap_or_default();
     if version == Version::V2 && command[..] != [1] {
         let text = "a request of MDP/0.2 is [MDPC02, 0x01, service, body…]".into();
-        return Err(Wrong { reply, text });
+        return Err(Refusal { reply, text });
     }
     request(reply, service, message.from(at + 1))
 }
 
-pub(crate) fn request(reply: Reply, service: Bytes, body: Bytes) -> Result<Verb, Wrong> {
+pub(crate) fn request(reply: Reply, service: Bytes, body: Bytes) -> Result<Verb, Refusal> {
     match wrong_service_name(&service) {
-        Some(text) => Err(Wrong { reply, text }),
+        Some(text) => Err(Refusal { reply, text }),
         None => Ok(Verb::Request(Request {
             reply,
             service,

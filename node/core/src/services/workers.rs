@@ -33,7 +33,7 @@ pub(crate) use self::unchanged::Socket;
 use super::Step;
 use super::context::Context;
 use super::timers::ROUTER_CHECK_EVERY;
-use super::verbs::Wrong;
+use crate::command::Refusal;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::Body;
 use crate::wire::services::{
@@ -251,7 +251,7 @@ impl Workers {
         let before = worker.services.get(&service).map(|it| it.credit);
         if before.is_none() && worker.services.len() >= MAX_SERVICES {
             let text = format!("a worker has at most {MAX_SERVICES} services");
-            return context.refuse(client, &Wrong::plain(text));
+            return context.refuse(client, &Refusal::plain(text));
         }
 
         let entry = worker.services.entry(service.clone());
@@ -290,7 +290,7 @@ impl Workers {
             service: Bytes::copy_from_slice(service),
         });
         if !self.stop_serving(context, client, service) && !is_known && !self.leaving.has_begun() {
-            context.refuse(client, &Wrong::plain("it does not serve this".into()));
+            context.refuse(client, &Refusal::plain("it does not serve this".into()));
         }
     }
 

@@ -23,8 +23,6 @@
 //! - `pubsub`: the origin resends a record that is not done after 5 s. An acked write that is not
 //!   done after 30 s fails, although it may still be stored. A reader that has got no page for 2 s
 //!   asks again.
-//! - `services`: a get that makes no progress for 5 s fails. A follower's read waits for news
-//!   for 4 s, and fails after 9 s.
 //! - `copies`: a resend with the same idempotency key changes nothing for 2 minutes. Keys stay
 //!   longer while nodes are apart.
 //! - `mesh`: after a pause or a cut, an owner serves no reader until its peers agree, or for 2 s.
@@ -203,3 +201,26 @@ pub(super) const BACKUP_CLOCK_TOLERANCE: Time = Time::from_secs(60);
 
 /// A smaller step of the stamp clock only makes up for drift, or for the delay of a reading.
 pub(super) const DRIFT_CORRECTION: Time = Time::from_secs(1);
+
+// Timers of gets and reads, at the node of the client that asks
+
+/// A client's read of last values (`$zmesh.get`) fails with `timeout` if it makes no progress for
+/// this long. Until then, the node asks the owners again for the unanswered partitions at each
+/// `READ_TICK` (250 ms).
+pub(super) const GET_TIMEOUT: Time = Time::from_secs(5);
+
+/// A get's request for a page counts against the node's limit of such requests for at most this
+/// long. So the requests for values that are still moving delay other gets only briefly.
+pub(super) const GET_TURN_LASTS: Time = Time::from_millis(500);
+
+/// A follower's read (`$zmesh.read`) waits this long for a new message, and is then answered
+/// without one. So a follower can tell a quiet topic from a silent node.
+pub(super) const READ_WAIT: Time = Time::from_secs(4);
+
+/// A follower that has left a page unread for this long is disconnected, if other reads wait for
+/// that memory. These are then served before their [`READ_TIMEOUT`].
+pub(super) const PAGE_STALLED_AFTER: Time = Time::from_secs(3);
+
+/// A follower's read fails with `timeout` if the topic's owner has not served it in this time. A
+/// read that a node has refused is repeated at the next `READ_TICK` (250 ms).
+pub(super) const READ_TIMEOUT: Time = READ_WAIT.saturating_add(GET_TIMEOUT);

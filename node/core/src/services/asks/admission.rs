@@ -7,12 +7,13 @@ use bytes::Bytes;
 use super::breaker::Verdict;
 use super::patient::Patient;
 use super::{Ask, Asks};
+use crate::command::Refusal;
 use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::ClientId;
 use crate::services::context::Context;
 use crate::services::timers::ENDLESS;
-use crate::services::verbs::{Request, Wrong};
+use crate::services::verbs::Request;
 use crate::wire::RequestSeq;
 use crate::wire::services::{Code, Margin, RequestId};
 
@@ -27,7 +28,7 @@ impl Asks {
         let rule = context.rule(&request.service);
         if let Some(text) = request.deadline.and_then(|it| rule.refuses_deadline(it)) {
             let reply = request.reply;
-            return context.refuse(client, &Wrong { reply, text });
+            return context.refuse(client, &Refusal { reply, text });
         }
 
         let body = request.body.clone();

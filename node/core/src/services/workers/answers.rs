@@ -9,11 +9,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Answer, Queued, Workers};
+use crate::command::Reply;
 use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::services::Step;
 use crate::services::context::Context;
-use crate::services::reply::Reply;
 use crate::services::verbs::Sender;
 use crate::settings::{Right, Scope};
 use crate::wire::services::{Code, Message, Patience, RequestId};

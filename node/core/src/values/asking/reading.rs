@@ -16,21 +16,21 @@ use crate::wire::values::Page;
 
 /// The progress of one get, which reads the last values of a prefix from their owners.
 #[derive(Debug)]
-pub(crate) struct Reading {
-    pub(crate) reader: Reader,
+pub(super) struct Reading {
+    pub(super) reader: Reader,
     /// Whether values may be missing, so that the get must end with an error.
-    pub(crate) is_partial: bool,
+    pub(super) is_partial: bool,
     /// Whether the get asks for exactly one topic, instead of all topics with its prefix.
-    pub(crate) is_exact: bool,
+    pub(super) is_exact: bool,
 }
 
 /// The partitions of each owner in this node's ring. Computed when a get first needs them.
 #[derive(Debug, Default)]
-pub(crate) struct Owners(BTreeMap<Instance, PartitionSet>);
+pub(super) struct Owners(BTreeMap<Instance, PartitionSet>);
 
 impl Reading {
     /// The only node that a get of one topic asks at first. If that fails, it asks all nodes.
-    pub(crate) fn first_owner(&self, mesh: &Mesh) -> Option<Instance> {
+    pub(super) fn first_owner(&self, mesh: &Mesh) -> Option<Instance> {
         let is_first = self.is_exact && !self.reader.has_asked();
         is_first.then(|| mesh.live_owner_of(Partition::of_topic(&self.reader.prefix)))
     }
@@ -38,7 +38,7 @@ impl Reading {
     /// Passes the messages of a page to `found`. Skips the `doubted` partitions, for which the
     /// caller does not trust the page's sender. Returns whether the get has read any new partition
     /// from the page.
-    pub(crate) fn take(
+    pub(super) fn take(
         &mut self,
         mesh: &Mesh,
         from: Instance,
@@ -68,7 +68,7 @@ impl Owners {
     /// The partitions in a page that this node's ring does not assign to the page's sender. A
     /// sender that was alone until just now still acts as the owner of all partitions, without
     /// having their values.
-    pub(crate) fn foreign(&mut self, mesh: &Mesh, from: Instance, page: &Page) -> PartitionSet {
+    pub(super) fn foreign(&mut self, mesh: &Mesh, from: Instance, page: &Page) -> PartitionSet {
         if self.0.is_empty() {
             for partition in Partition::all() {
                 let owned = self.0.entry(mesh.live_owner_of(partition)).or_default();

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use super::Requesters;
 use crate::mesh::{Instance, Time};
-use crate::services::context::Context;
-use crate::services::timers::{GET_TIMEOUT, GET_TURN_LASTS};
+use crate::values::timers::{GET_TIMEOUT, GET_TURN_LASTS};
 use crate::wire::values::{FetchId, Page};
 
 /// The assumed size of a node's pages until it has sent one.
@@ -30,7 +30,7 @@ struct Asked {
 
 impl Turns {
     /// Whether another page from this node is likely to fit into its share.
-    pub(super) fn is_free(&self, context: &Context, node: Instance) -> bool {
+    pub(super) fn is_free(&self, context: &impl Requesters, node: Instance) -> bool {
         let Some(asked) = self.0.get(&node) else {
             return true;
         };
@@ -38,7 +38,7 @@ impl Turns {
             Some(_) => asked.page_bytes.max(LEAST_PAGE_BYTES),
             None => FIRST_PAGE_BYTES,
         };
-        let share = context.budgets.page_bytes() / (context.mesh.live().len() + 1);
+        let share = context.budgets().page_bytes() / (context.mesh().live().len() + 1);
         asked.open.len() < (share / page_bytes).max(1)
     }
 

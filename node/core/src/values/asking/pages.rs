@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-use super::timers::PAGE_STALLED_AFTER;
 use crate::mesh::{ClientId, Time};
+use crate::values::timers::PAGE_STALLED_AFTER;
 
 /// The pages that some follower has yet to read, oldest first.
 ///

@@ -4,11 +4,8 @@
 //! a page. Reads from the same cursor share that page, and all unread pages have one budget. So the
 //! memory for pages does not grow with the number of followers.
 
-mod open;
-
 use std::borrow::Cow;
 use std::hash::BuildHasher;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -16,19 +13,16 @@ use zmesh_partition::Partition;
 use zmesh_zmtp::frames::{FrameLimits, Item, WIDEST, frames, item_at, last_frame};
 use zmesh_zmtp::parts::Parts;
 
-use self::open::{Open, OpenReads, Step};
-use super::context::Context;
-use super::gets::READ_AHEAD_BYTES;
+use super::open_reads::{Open, OpenReads, Step};
 use super::pages::Pages;
-use super::reply::{Form, Reply};
-use super::timers::{READ_TIMEOUT, READ_WAIT};
-use super::verbs::Wrong;
-use crate::command::MAX_NAME_BYTES;
+use super::{READ_AHEAD_BYTES, Requesters};
+use crate::command::{Form, MAX_NAME_BYTES, Refusal, Reply};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::MAX_PREFIX_BYTES;
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK};
 use crate::settings::{ClientRule, Right};
+use crate::values::timers::{READ_TIMEOUT, READ_WAIT};
 use crate::wire::services::Code;
 use crate::wire::values::{self, CursorText, Found, Start};
 
@@ -57,15 +51,19 @@ const LATE: &str = "the topic's owner has not answered within 9 s: ask again wit
 
 /// A follower's request for the messages after a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Read {
-    pub(super) reply: Reply,
+pub(crate) struct Read {
+    pub(crate) reply: Reply,
     id: Bytes,
-    pub(super) topic: Bytes,
+    pub(crate) topic: Bytes,
     start: Start,
 }
 
 impl Read {
-    pub(super) fn parse(message: &Parts<'_>, mut reply: Reply) -> Result<Self, Wrong> {
+    #[expect(
+        clippy::result_large_err,
+        reason = "a parsed read is larger than its error"
+    )]
+    pub(crate) fn parse(message: &Parts<'_>, mut reply: Reply) -> Result<Self, Refusal> {
         let frame = |at, most| {
             let frame = message.get(at).filter(|it| it.len() <= most);
             frame.map(|it| Bytes::copy_from_slice(&it))
@@ -93,11 +91,11 @@ impl Read {
             },
             _ => FORMAT.into(),
         };
-        Err(Wrong { reply, text })
+        Err(Refusal { reply, text })
     }
 
     /// A hash of the topic and the cursor.
-    fn place(&self) -> u64 {
+    pub(super) fn place(&self) -> u64 {
         let cursor = match self.start {
             Start::At(cursor) => Some((cursor.epoch.0, cursor.seen.0)),
             Start::Oldest | Start::End => None,
@@ -109,7 +107,7 @@ impl Read {
         self.topic == other.topic && self.start == other.start
     }
 
-    fn answer(&self, context: &mut Context, client: ClientId, page: &Bytes) {
+    fn answer(&self, context: &mut impl Requesters, client: ClientId, page: &Bytes) {
         let mut head = self.reply.envelope();
         head.extend([b"$zmesh.messages", &self.id[..]].map(Cow::Borrowed));
         context.push_page(client, &head, page);
@@ -117,16 +115,16 @@ impl Read {
 
     /// Answers the read with an error. It does not count as a failed request, because each planned
     /// stop ends the waiting reads in this way.
-    fn fail(&self, context: &mut Context, client: ClientId, code: Code, text: &str) {
+    fn fail(&self, context: &mut impl Requesters, client: ClientId, code: Code, text: &str) {
         let mut head = self.reply.envelope();
         head.extend(["$zmesh.error", code.name(), text].map(|it| Cow::from(it.as_bytes())));
-        context.write(client, &head, &last_frame(&self.id));
+        context.answer(client, &head, &last_frame(&self.id));
     }
 }
 
 /// The unanswered reads of this node's followers.
 #[derive(Debug, Default)]
-pub(super) struct Reads {
+pub(crate) struct Reads {
     open: OpenReads,
     pages: Pages,
     next_tick: Option<Time>,
@@ -136,37 +134,37 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    pub(super) fn gaps(&self) -> u64 {
+    pub(crate) fn gaps(&self) -> u64 {
         self.gaps
     }
 
     /// The client and the topic of each open read.
-    pub(super) fn followed(&self) -> impl Iterator<Item = (ClientId, &Bytes)> {
+    pub(crate) fn followed(&self) -> impl Iterator<Item = (ClientId, &Bytes)> {
         self.open.all().map(|it| (it.client, &it.read.topic))
     }
 
-    pub(super) fn topics_of(&self, client: ClientId) -> impl Iterator<Item = &Bytes> {
+    pub(crate) fn topics_of(&self, client: ClientId) -> impl Iterator<Item = &Bytes> {
         self.open.all_of(client).map(|it| &it.read.topic)
     }
 
-    fn answer(&mut self, context: &mut Context, open: &Open, page: &Bytes) {
+    fn answer(&mut self, context: &mut impl Requesters, open: &Open, page: &Bytes) {
         let status = frames(page, 0..page.len()).next();
         self.gaps += u64::from(status.is_some_and(|(_, range)| page[range] == *b"gap"));
         open.read.answer(context, open.client, page);
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Time> {
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.next_tick
     }
 
-    pub(super) fn page_bytes(&self) -> usize {
+    pub(crate) fn page_bytes(&self) -> usize {
         self.pages.bytes()
     }
 
     /// Passes a client's read to the topic's owner, or refuses it with an error.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
-        context: &mut Context,
+        context: &mut impl Requesters,
         rules: &mut Orders,
         client: ClientId,
         read: Read,
@@ -177,13 +175,13 @@ impl Reads {
             return read.fail(context, client, code, text);
         }
 
-        self.next_tick.get_or_insert(context.now + READ_TICK);
+        self.next_tick.get_or_insert(context.now() + READ_TICK);
         let open = Open {
             client,
-            rule: rule_of(context, client).cloned(),
+            rule: context.rule_of(client).cloned(),
             partition: Partition::of_topic(&read.topic),
             read,
-            since: context.now,
+            since: context.now(),
             is_large: false,
             step: Step::Tick,
         };
@@ -192,13 +190,12 @@ impl Reads {
 
     fn refusal(
         &self,
-        context: &Context,
+        context: &impl Requesters,
         rules: &mut Orders,
         client: ClientId,
         topic: &[u8],
     ) -> Option<(Code, &'static str)> {
-        let edge = context.forwarding.as_ref();
-        if edge.is_some_and(|it| !it.is_local(topic)) {
+        if context.is_for_hub(topic) {
             Some((Code::BadRequest, NOT_LOCAL))
         } else if rules.rule_of(topic).is_none_or(|it| it.keep == 0) {
             Some((Code::BadRequest, NO_KEEP))
@@ -214,7 +211,10 @@ impl Reads {
                 Code::Busy,
                 "this node has 10,000 open reads: ask another one",
             ))
-        } else if rule_of(context, client).is_some_and(|it| !self.has_share(it)) {
+        } else if context
+            .rule_of(client)
+            .is_some_and(|it| !self.has_share(it))
+        {
             Some((Code::Busy, NO_SHARE))
         } else {
             None
@@ -228,8 +228,8 @@ impl Reads {
     }
 
     /// Sends a read to the present owner of its topic, or lets it wait for room.
-    fn ask(&mut self, context: &mut Context, open: Open) {
-        let owner = context.mesh.live_owner_of(open.partition);
+    fn ask(&mut self, context: &mut impl Requesters, open: Open) {
+        let owner = context.mesh().live_owner_of(open.partition);
         let step = if !has_room(context, open.client) {
             Step::Room(open.client)
         } else if !open.is_large {
@@ -242,7 +242,7 @@ impl Reads {
             Step::Turn(owner)
         };
         if let Step::Answer(_) | Step::Page(_) = step {
-            let wait = (open.since + READ_WAIT).saturating_sub(context.now);
+            let wait = (open.since + READ_WAIT).saturating_sub(context.now());
             let read = values::Read {
                 id: self.open.next_number(),
                 topic: open.read.topic.to_vec(),
@@ -255,16 +255,19 @@ impl Reads {
                 },
                 has_room: open.is_large,
             };
-            context
-                .outputs
-                .push_back(Output::Inner(Inner::Read(owner, Box::new(read))));
+            context.output(Output::Inner(Inner::Read(owner, Box::new(read))));
         }
 
         self.open.insert(Open { step, ..open });
     }
 
     /// Handles an owner's answer to the read with this number.
-    pub(super) fn handle_found(&mut self, context: &mut Context, number: u64, found: Found) {
+    pub(crate) fn handle_found(
+        &mut self,
+        context: &mut impl Requesters,
+        number: u64,
+        found: Found,
+    ) {
         let Some(mut open) = self.open.remove(number) else {
             return;
         };
@@ -291,7 +294,7 @@ impl Reads {
     }
 
     /// Answers a read, and the other reads that wait for the same page.
-    fn share(&mut self, context: &mut Context, first: Open, page: &Bytes) {
+    fn share(&mut self, context: &mut impl Requesters, first: Open, page: &Bytes) {
         let mut all = vec![first];
         let step = Step::Shared(all[0].read.place());
         let waiting = Vec::from_iter(std::iter::from_fn(|| self.open.pop(step)));
@@ -300,7 +303,7 @@ impl Reads {
         all.extend(same);
 
         let readers = all.iter().map(|it| it.client);
-        let pages = self.pages.share(page, readers, context.now);
+        let pages = self.pages.share(page, readers, context.now());
         let mut full = Vec::new();
         for (index, (open, page)) in all.into_iter().zip(pages).enumerate() {
             match index == 0 || has_room(context, open.client) {
@@ -314,9 +317,9 @@ impl Reads {
     }
 
     /// Fetches pages for the reads that wait for their turn, as far as there is room.
-    fn give_turns(&mut self, context: &mut Context) {
+    fn give_turns(&mut self, context: &mut impl Requesters) {
         let owners = self.open.owners_with_turns();
-        let budget = context.budgets.page_bytes();
+        let budget = context.budgets().page_bytes();
         if !owners.is_empty() && !self.pages.has_room(budget) {
             self.pages.release();
         }
@@ -329,24 +332,24 @@ impl Reads {
         }
     }
 
-    fn may_fetch(&self, context: &Context, owner: Instance) -> bool {
+    fn may_fetch(&self, context: &impl Requesters, owner: Instance) -> bool {
         self.open.at(Step::Page(owner)).count() < MOST_PAGES
-            && self.pages.has_room(context.budgets.page_bytes())
+            && self.pages.has_room(context.budgets().page_bytes())
     }
 
     /// Disconnects followers that do not read their pages, if other reads wait for that memory.
-    fn make_room(&mut self, context: &mut Context) {
-        let budget = context.budgets.page_bytes();
+    fn make_room(&mut self, context: &mut impl Requesters) {
+        let budget = context.budgets().page_bytes();
         self.pages.release();
         if !self.pages.has_room(budget) && !self.open.owners_with_turns().is_empty() {
-            let stalled = self.pages.evict_stalled(budget, context.now);
-            let outputs = stalled.into_iter().map(Output::CloseClient);
-            context.outputs.extend(outputs);
+            for client in self.pages.evict_stalled(budget, context.now()) {
+                context.output(Output::CloseClient(client));
+            }
         }
     }
 
     /// Continues a client's reads, because it has read some of its earlier answers.
-    pub(super) fn handle_room(&mut self, context: &mut Context, client: ClientId) {
+    pub(crate) fn handle_room(&mut self, context: &mut impl Requesters, client: ClientId) {
         while self.open.len() > 0
             && has_room(context, client)
             && let Some(open) = self.open.pop(Step::Room(client))
@@ -357,10 +360,10 @@ impl Reads {
 
     /// Repeats the reads that have no request under way to the present owner of their topic.
     /// Requests to `interrupted` count as lost, because a new session with that peer has begun.
-    pub(super) fn reroute(&mut self, context: &mut Context, interrupted: Option<Instance>) {
+    pub(crate) fn reroute(&mut self, context: &mut impl Requesters, interrupted: Option<Instance>) {
         let is_stuck = |open: &Open| match open.step {
             Step::Answer(node) | Step::Page(node) => {
-                Some(node) == interrupted || node != context.mesh.live_owner_of(open.partition)
+                Some(node) == interrupted || node != context.mesh().live_owner_of(open.partition)
             }
             Step::Turn(_) | Step::Shared(_) | Step::Room(_) | Step::Tick => true,
         };
@@ -369,8 +372,8 @@ impl Reads {
         }
     }
 
-    pub(super) fn handle_timeout(&mut self, context: &mut Context) {
-        let now = context.now;
+    pub(crate) fn handle_timeout(&mut self, context: &mut impl Requesters) {
+        let now = context.now();
         if self.next_tick.is_none_or(|at| at > now) {
             return;
         }
@@ -393,7 +396,7 @@ impl Reads {
     }
 
     /// Ends all reads and refuses new ones, because the node is about to disconnect its clients.
-    pub(super) fn handle_withdrawal(&mut self, context: &mut Context) {
+    pub(crate) fn handle_withdrawal(&mut self, context: &mut impl Requesters) {
         self.is_withdrawn = true;
         for open in self.open.remove_where(|_| true) {
             open.read.fail(context, open.client, Code::Busy, STOPPING);
@@ -401,7 +404,7 @@ impl Reads {
     }
 
     /// Removes and returns the open reads of a client that its new `rule` forbids.
-    pub(super) fn take_forbidden(&mut self, client: ClientId, rule: &ClientRule) -> Vec<Read> {
+    pub(crate) fn take_forbidden(&mut self, client: ClientId, rule: &ClientRule) -> Vec<Read> {
         if self.open.count_of(client) == 0 {
             return Vec::new();
         }
@@ -412,18 +415,14 @@ impl Reads {
     }
 
     /// Drops the reads of a client that has disconnected.
-    pub(super) fn forget(&mut self, client: ClientId) {
+    pub(crate) fn forget(&mut self, client: ClientId) {
         self.open.forget(client);
     }
 }
 
-fn rule_of(context: &Context, client: ClientId) -> Option<&Arc<ClientRule>> {
-    context.clients.get(&client)?.rule.as_ref()
-}
-
-fn has_room(context: &Context, client: ClientId) -> bool {
-    let client = context.clients.get(&client);
-    client.is_some_and(|it| it.out.bytes() < READ_AHEAD_BYTES)
+fn has_room(context: &impl Requesters, client: ClientId) -> bool {
+    let queue = context.queue_of(client);
+    queue.is_some_and(|it| it.bytes() < READ_AHEAD_BYTES)
 }
 
 /// Whether a peer's bytes are exactly one ZMTP message, so that they can be passed to a client.

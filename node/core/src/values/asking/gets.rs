@@ -4,25 +4,22 @@
 //! REQ socket can only receive one reply. So it gets one page of values, and asks for the next page
 //! with another get. All gets wait while unread replies fill their budget.
 
-mod turns;
-
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{frames, last_frame, message};
 
-use self::turns::Turns;
-use super::context::Context;
-use super::reply::{Form, Reply};
-use super::timers::GET_TIMEOUT;
-use crate::command::PARTIAL;
+use super::reading::{Owners, Reading};
+use super::turns::Turns;
+use super::{READ_AHEAD_BYTES, Requesters};
+use crate::command::{Form, PARTIAL, Reply};
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK, Reader};
 use crate::values::NO_KEEP_RULE;
-use crate::values::get::{Owners, Reading};
+use crate::values::timers::GET_TIMEOUT;
 use crate::wire::services::Code;
 use crate::wire::values::{FetchKind, Page};
 use crate::wire::{PartitionId, PartitionSet};
@@ -46,19 +43,15 @@ const MOST_OPEN: usize = 1000;
 /// answers cannot use up the node's limit, and block the gets of others.
 const MOST_OF_CLIENT: usize = 100;
 
-/// A get or a follower's read fetches more last values only while fewer bytes than this wait to be
-/// written to its client.
-pub(super) const READ_AHEAD_BYTES: usize = 256 << 10;
-
 /// A client's request for last values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Get {
-    pub(super) reply: Reply,
+pub(crate) struct Get {
+    pub(crate) reply: Reply,
     /// The prefix of the topics whose last values are requested.
-    pub(super) prefix: Bytes,
+    pub(crate) prefix: Bytes,
     /// The partitions to read. A new get reads all. A get that continues an earlier page reads
     /// those that the client has not received yet.
-    pub(super) partitions: PartitionSet,
+    pub(crate) partitions: PartitionSet,
     /// If this get continues earlier pages: whether values may have been missing from them, because
     /// nodes were down or cut off.
     is_partial: bool,
@@ -90,7 +83,7 @@ struct Open {
 
 /// The unfinished requests for last values (`$zmesh.get`) of this node's clients.
 #[derive(Debug, Default)]
-pub(super) struct Gets {
+pub(crate) struct Gets {
     open: Vec<Open>,
     /// How many requests for pages of last values this node has sent. The id of the next request is
     /// derived from it.
@@ -103,11 +96,12 @@ pub(super) struct Gets {
     next_tick: Option<Time>,
     owners: Owners,
     /// The node is disconnecting its clients, and refuses new gets.
-    pub(super) is_withdrawn: bool,
+    pub(crate) is_withdrawn: bool,
     /// The rules that say which topics have `keep`.
-    pub(super) orders: Orders,
-    /// See [`Services::doubt_get`](super::Services::doubt_get).
-    pub(super) doubted: BTreeSet<Bytes>,
+    pub(crate) orders: Orders,
+    /// At an edge that cannot ask its hub: the prefixes whose gets return only the topic of exactly
+    /// that name, and fail if there is none.
+    pub(crate) doubted: BTreeSet<Bytes>,
 }
 
 impl Open {
@@ -125,10 +119,18 @@ impl Open {
 
     /// Passes the last values in a page from a node to the client. Skips the `doubted` partitions,
     /// whose values are outdated or which that node may no longer own.
-    fn take(&mut self, context: &mut Context, from: Instance, page: &Page, doubted: &PartitionSet) {
+    fn take(
+        &mut self,
+        context: &mut impl Requesters,
+        from: Instance,
+        page: &Page,
+        doubted: &PartitionSet,
+    ) {
         let mut found = Vec::new();
-        let now = context.now;
-        if (self.reading).take(&context.mesh, from, page, doubted, now, |it| found.push(it)) {
+        let now = context.now();
+        if (self.reading).take(context.mesh(), from, page, doubted, now, |it| {
+            found.push(it)
+        }) {
             self.until = now + GET_TIMEOUT;
             self.fruitless.clear();
         } else if !self.fruitless.contains(&from) {
@@ -144,23 +146,23 @@ impl Open {
         let mut head = self.reply.envelope();
         head.push(b"$zmesh.value".into());
         for message in found {
-            context.push(self.client, &head, &message);
+            context.push_values(self.client, &head, &message);
         }
     }
 
     /// Ends the get: writes the end marker to a DEALER socket, or the page to a REQ socket.
-    fn finish(self, context: &mut Context) {
+    fn finish(self, context: &mut impl Requesters) {
         if self.reading.is_partial && self.page.is_empty() {
-            return context.write_error(self.client, &self.reply, Code::Timeout, MISSING, "");
+            return context.fail(self.client, &self.reply, Code::Timeout, MISSING);
         }
         if self.is_doubted && self.count == 0 {
-            return context.write_error(self.client, &self.reply, Code::Timeout, NOT_KEPT, "");
+            return context.fail(self.client, &self.reply, Code::Timeout, NOT_KEPT);
         }
         let count = self.count.to_string();
         if !self.is_paged() {
             let mut head = self.reply.envelope();
             head.extend([b"$zmesh.end", &self.reading.reader.prefix[..]].map(Cow::Borrowed));
-            context.push(self.client, &head, &last_frame(count.as_bytes()));
+            context.push_values(self.client, &head, &last_frame(count.as_bytes()));
             return;
         }
 
@@ -172,7 +174,7 @@ impl Open {
 
         let mut head = self.reply.envelope();
         head.extend([b"$zmesh.values", &next[..]].map(Cow::Borrowed));
-        context.push(self.client, &head, &page_body(&count, &self.page));
+        context.push_values(self.client, &head, &page_body(&count, &self.page));
     }
 }
 
@@ -189,18 +191,18 @@ fn page_body(count: &str, messages: &[Bytes]) -> Bytes {
 }
 
 impl Gets {
-    pub(super) fn next_deadline(&self) -> Option<Time> {
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.next_tick
     }
 
-    pub(super) fn collected_bytes(&self) -> usize {
+    pub(crate) fn collected_bytes(&self) -> usize {
         self.collected_bytes
     }
 
     /// Starts fetching the last values that a client has asked for, or refuses with an error.
-    pub(super) fn begin(&mut self, context: &mut Context, client: ClientId, mut get: Get) {
+    pub(crate) fn begin(&mut self, context: &mut impl Requesters, client: ClientId, mut get: Get) {
         if let Some((code, text)) = self.refusal(client, &get) {
-            return context.write_error(client, &get.reply, code, text, "");
+            return context.fail(client, &get.reply, code, text);
         }
 
         let is_doubted = self.doubted.contains(&get.prefix);
@@ -209,9 +211,7 @@ impl Gets {
             get.is_exact = true;
         }
 
-        if let Some(client) = context.clients.get_mut(&client) {
-            client.begin(&get.reply.address, None);
-        }
+        context.begin_get(client, &get.reply);
         self.open.push(Open {
             client,
             reply: get.reply,
@@ -220,7 +220,7 @@ impl Gets {
                 is_partial: get.is_partial,
                 is_exact: get.is_exact,
             },
-            until: context.now + GET_TIMEOUT,
+            until: context.now() + GET_TIMEOUT,
             fruitless: Vec::new(),
             count: 0,
             is_doubted,
@@ -230,7 +230,7 @@ impl Gets {
         invariant("open gets are within their limit", || {
             self.open.len() <= MOST_OPEN
         });
-        self.next_tick.get_or_insert(context.now + READ_TICK);
+        self.next_tick.get_or_insert(context.now() + READ_TICK);
         self.advance(context, self.open.len() - 1);
     }
 
@@ -256,12 +256,12 @@ impl Gets {
 
     /// Asks the nodes for the next pages of last values for the get `self.open[at]`, unless too
     /// many bytes already wait for its client, or for all clients.
-    fn advance(&mut self, context: &mut Context, at: usize) {
+    fn advance(&mut self, context: &mut impl Requesters, at: usize) {
         let has_room = self.has_room(context, at);
         let open = &mut self.open[at];
-        let client = context.clients.get(&open.client);
-        if client.is_some_and(|it| it.out.bytes() >= READ_AHEAD_BYTES) {
-            open.until = context.now + GET_TIMEOUT;
+        let queue = context.queue_of(open.client);
+        if queue.is_some_and(|it| it.bytes() >= READ_AHEAD_BYTES) {
+            open.until = context.now() + GET_TIMEOUT;
             return;
         }
 
@@ -270,33 +270,34 @@ impl Gets {
             return;
         }
 
-        let all = context.mesh.live().iter().copied().chain([context.me]);
-        let owner = open.reading.first_owner(&context.mesh);
+        let mesh = context.mesh();
+        let all = mesh.live().iter().copied().chain([mesh.me()]);
+        let owner = open.reading.first_owner(mesh);
         let nodes = all.filter(|it| owner.is_none_or(|owner| owner == *it));
         let mut last_id = FetchKind::Get.id(self.asked);
         let has_turn = |node| self.turns.is_free(context, node);
         let reader = &mut open.reading.reader;
-        for (node, fetch) in reader.ask_some(nodes, has_turn, &mut last_id, context.now) {
+        for (node, fetch) in reader.ask_some(nodes, has_turn, &mut last_id, context.now()) {
             self.asked += 1;
-            self.turns.begin(node, fetch.id, context.now);
+            self.turns.begin(node, fetch.id, context.now());
             let output = Output::Inner(Inner::Fetch(node, fetch));
-            context.outputs.push_back(output);
+            context.output(output);
         }
     }
 
     /// Whether the node's budget for replies has room for more values of the get `self.open[at]`.
     /// A get's first values may exceed it by a quarter, so that long gets hold up no short ones.
-    fn has_room(&self, context: &Context, at: usize) -> bool {
+    fn has_room(&self, context: &impl Requesters, at: usize) -> bool {
         let open = &self.open[at];
-        let budget = context.budgets.reply_bytes();
+        let budget = context.budgets().reply_bytes();
         let extra = if open.count == 0 { budget / 4 } else { 0 };
-        let client = context.clients.get(&open.client);
-        let unread = client.map_or(0, |it| it.out.memory_of_all());
+        let queue = context.queue_of(open.client);
+        let unread = queue.map_or(0, |it| it.memory_of_all());
         unread + self.collected_bytes < budget + extra
     }
 
     /// Lets the oldest gets that wait for their turn at `node` ask it.
-    fn give_turns(&mut self, context: &mut Context, node: Instance) {
+    fn give_turns(&mut self, context: &mut impl Requesters, node: Instance) {
         for at in 0..self.open.len() {
             if !self.turns.is_free(context, node) {
                 break;
@@ -309,15 +310,15 @@ impl Gets {
 
     /// Passes a page of last values from node `from` to the get that has asked for it. Its values
     /// in the `stale` partitions are ignored, because newer messages have already arrived here.
-    pub(super) fn handle_page(
+    pub(crate) fn handle_page(
         &mut self,
-        context: &mut Context,
+        context: &mut impl Requesters,
         from: Instance,
         page: &Page,
         stale: &PartitionSet,
     ) {
         let was_busy = !self.turns.is_free(context, from);
-        self.turns.end(from, page, context.now);
+        self.turns.end(from, page, context.now());
         self.take_page(context, from, page, stale);
         if was_busy {
             self.give_turns(context, from);
@@ -326,7 +327,7 @@ impl Gets {
 
     fn take_page(
         &mut self,
-        context: &mut Context,
+        context: &mut impl Requesters,
         from: Instance,
         page: &Page,
         stale: &PartitionSet,
@@ -341,7 +342,7 @@ impl Gets {
             return;
         }
 
-        let mut doubted = self.owners.foreign(&context.mesh, from, page);
+        let mut doubted = self.owners.foreign(context.mesh(), from, page);
         doubted.extend(stale.iter());
         let before = open.page_bytes;
         open.take(context, from, page, &doubted);
@@ -354,21 +355,21 @@ impl Gets {
         }
     }
 
-    fn fail(&mut self, context: &mut Context, at: usize, text: &str) {
+    fn fail(&mut self, context: &mut impl Requesters, at: usize, text: &str) {
         let open = self.end(context, at);
-        context.write_error(open.client, &open.reply, Code::Timeout, text, "");
+        context.fail(open.client, &open.reply, Code::Timeout, text);
     }
 
-    fn end(&mut self, context: &mut Context, at: usize) -> Open {
+    fn end(&mut self, context: &mut impl Requesters, at: usize) -> Open {
         let open = self.open.remove(at);
         self.collected_bytes -= open.page_bytes;
-        context.end_request(open.client, &open.reply.address);
+        context.end_get(open.client, &open.reply);
         open
     }
 
     /// Fetches more last values for a client's gets, because the client has read some of the
     /// messages that were queued for it. If gets wait for that room, the oldest go first.
-    pub(super) fn handle_read(&mut self, context: &mut Context, client: ClientId) {
+    pub(crate) fn handle_read(&mut self, context: &mut impl Requesters, client: ClientId) {
         let lacked_room = std::mem::take(&mut self.lacks_room);
         for at in 0..self.open.len() {
             if lacked_room || self.open[at].client == client {
@@ -379,15 +380,10 @@ impl Gets {
 
     /// After a change of the members or the ring, asks the new owners at once for the last values
     /// that open gets still lack.
-    pub(super) fn handle_topology(&mut self, context: &mut Context) {
+    pub(crate) fn handle_topology(&mut self, context: &mut impl Requesters) {
         self.owners = Owners::default();
-        let live = context
-            .mesh
-            .live()
-            .iter()
-            .copied()
-            .chain([context.me])
-            .collect();
+        let mesh = context.mesh();
+        let live = mesh.live().iter().copied().chain([mesh.me()]).collect();
         for at in 0..self.open.len() {
             self.open[at].reading.reader.handle_ring(&live);
             self.advance(context, at);
@@ -396,12 +392,12 @@ impl Gets {
 
     /// Asks again for the last values of partitions that no node has answered for as their owner.
     /// Ends the gets that have received nothing for too long.
-    pub(super) fn handle_timeout(&mut self, context: &mut Context) {
-        if self.next_tick.is_none_or(|at| at > context.now) {
+    pub(crate) fn handle_timeout(&mut self, context: &mut impl Requesters) {
+        if self.next_tick.is_none_or(|at| at > context.now()) {
             return;
         }
 
-        self.turns.expire(context.now);
+        self.turns.expire(context.now());
         for at in 0..self.open.len() {
             self.advance(context, at);
         }
@@ -412,11 +408,11 @@ impl Gets {
             let reader = &open.reading.reader;
             let is_due = !reader.is_waiting() && !has_room && open.fruitless.is_empty();
             let awaits = |node| is_due || reader.wants(node) && !open.fruitless.contains(&node);
-            if self.turns.answering(context.now).any(awaits) {
-                open.until = context.now + GET_TIMEOUT;
+            if self.turns.answering(context.now()).any(awaits) {
+                open.until = context.now() + GET_TIMEOUT;
             }
 
-            let is_late = open.until <= context.now;
+            let is_late = open.until <= context.now();
             if open.is_full() || (is_late || !has_room) && !open.page.is_empty() {
                 // Send the REQ socket the values that are collected so far, even after a timeout.
                 // It loses nothing: its next get asks for the remaining partitions, and fails if
@@ -431,11 +427,11 @@ impl Gets {
         }
 
         let is_open = !self.open.is_empty();
-        self.next_tick = is_open.then_some(context.now + READ_TICK);
+        self.next_tick = is_open.then_some(context.now() + READ_TICK);
     }
 
     /// Drops the unfinished gets of a client that has disconnected.
-    pub(super) fn forget(&mut self, client: ClientId) {
+    pub(crate) fn forget(&mut self, client: ClientId) {
         for open in self.open.extract_if(.., |open| open.client == client) {
             self.collected_bytes -= open.page_bytes;
         }
@@ -445,7 +441,7 @@ impl Gets {
 impl Get {
     /// Creates a request for the last values under `prefix`. Error replies to a DEALER socket will
     /// include the prefix, so that the client can tell which of its gets has failed.
-    pub(super) fn new(
+    pub(crate) fn new(
         mut reply: Reply,
         prefix: Bytes,
         partitions: PartitionSet,
@@ -468,7 +464,7 @@ impl Get {
     }
 
     /// Creates a request for the last values of exactly one topic.
-    pub(super) fn of_topic(reply: Reply, topic: Bytes) -> Self {
+    pub(crate) fn of_topic(reply: Reply, topic: Bytes) -> Self {
         let partitions = PartitionSet::from_iter([PartitionId::of_topic(&topic)]);
         Self {
             is_exact: true,
