@@ -343,7 +343,7 @@ impl Clients {
 
         patterns.router.handle_client_closed(client, now);
         self.rights.handle_closed(client);
-        patterns.queues.handle_share(client, None);
+        patterns.queues.pushes_mut().set_name(client, None);
         self.members.close(client);
         self.replies.close(client);
         self.pacing.forget(client);

@@ -117,6 +117,20 @@ impl Queues {
         self.context.budgets = budgets;
     }
 
+    /// The tasks that this node's clients have pushed, and that are not committed yet.
+    pub(crate) fn pushes(&self) -> &Pushes {
+        &self.pushes
+    }
+
+    pub(crate) fn pushes_mut(&mut self) -> &mut Pushes {
+        &mut self.pushes
+    }
+
+    /// The workers that are connected to this node.
+    pub(crate) fn workers(&self) -> &Workers {
+        &self.workers
+    }
+
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.context.outputs.pop_front()
@@ -353,12 +367,6 @@ impl Queues {
         message.compact();
         self.dispatch(from, message);
         self.dispatch_local();
-    }
-
-    /// The number of tasks that this node's clients have pushed and that have been committed, since
-    /// the node started.
-    pub(crate) fn committed(&self) -> u64 {
-        self.pushes.committed()
     }
 
     /// The nodes whose finished ids a queue has awaited for unusually long.

@@ -116,7 +116,7 @@ impl Clients {
 
     pub(crate) fn begin_notices(&mut self, patterns: &mut Patterns, client: ClientId) {
         self.notices.handle_request(&mut self.replies, client);
-        patterns.queues.handle_refusals_wanted(client);
+        patterns.queues.pushes_mut().refuse_when_full(client);
     }
 
     /// Executes a command that is tied to the client's own connection, such as joining a group or
@@ -137,7 +137,7 @@ impl Clients {
                 let wake = self.notices.handle_sync(replies, client, id);
                 context.outputs.push_back(wake);
             }
-            Command::Resume { queue } => queues.handle_resume(client, &queue),
+            Command::Resume { queue } => queues.pushes_mut().resume(client, &queue),
             Command::Join {
                 name,
                 credit,

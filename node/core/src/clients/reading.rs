@@ -7,7 +7,7 @@ use crate::patterns::Patterns;
 impl Clients {
     pub(crate) fn may_read(&self, patterns: &mut Patterns, client: ClientId) -> bool {
         match self.kinds.get(&client) {
-            Some(ClientKind::Publisher) if patterns.queues.slows(client) => {
+            Some(ClientKind::Publisher) if patterns.queues.pushes().slows(client) => {
                 patterns.router.note_slowed(client);
                 false
             }

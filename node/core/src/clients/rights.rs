@@ -105,7 +105,7 @@ impl Rights {
 
         let name = rule.as_ref().map(|it| it.name.as_str());
         router.handle_share(client, name);
-        patterns.queues.handle_share(client, name);
+        patterns.queues.pushes_mut().set_name(client, name);
         if let Some(rule) = rule {
             let shrinks = |asked: &&Vec<u8>| {
                 let before = match &old {

@@ -52,7 +52,7 @@ impl Start {
             return Ok(Segment::Tasks(std::mem::take(&mut self.held)));
         };
 
-        let is_backlog = !core.queues().has_only_new_tasks(client.id);
+        let is_backlog = !core.queues().workers().has_only_new_tasks(client.id);
         let mut start = 0;
         while start < self.held.len() {
             let end = message_end(&self.held, start);

@@ -121,7 +121,7 @@ impl Core {
         let mesh = &context.mesh;
         let now = context.now;
         let holdings = Holdings {
-            writes: all.queues.committed() + all.values.own_records(),
+            writes: all.queues.pushes().committed() + all.values.own_records(),
             sources: all.values.only_sources().collect(),
             overdue: all.values.overdue(),
         };

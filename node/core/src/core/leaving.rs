@@ -82,7 +82,7 @@ impl Core {
     /// other node, disk, hub or worker could take it in time.
     pub(crate) fn would_lose_tasks(&self) -> bool {
         let is_stored = self.mesh().has_successor() || self.mesh().has_intact_disk();
-        !is_stored && !self.edges.reaches_hub() && !self.queues().has_silent_workers()
+        !is_stored && !self.edges.reaches_hub() && !self.queues().workers().is_any_silent()
     }
 
     pub(crate) fn pause_workers(&mut self, pause: Pause, now: Time) {
@@ -94,7 +94,7 @@ impl Core {
     /// wait until these have reached other nodes.
     pub(crate) fn mark_sent(&mut self, now: Time) {
         self.base.patterns.router.mark_published(now);
-        self.base.patterns.queues.mark_pushed();
+        self.base.patterns.queues.pushes_mut().mark();
     }
 
     /// Whether all messages and tasks that clients sent before the call of [`Core::mark_sent`] have

@@ -220,7 +220,7 @@ impl Drain {
                 self.senders.were_closing = true;
             }
             Act::RetireWorkers => {
-                self.left_jobs = Some(core.queues().jobs());
+                self.left_jobs = Some(core.queues().workers().jobs());
                 core.handle(Input::Retiring, now);
             }
             Act::Withdraw => {
@@ -245,7 +245,7 @@ impl Drain {
         Facts {
             is_in_view: !mesh.live().is_empty() && mesh.is_in_ring(),
             has_moved: core.has_moved(),
-            has_finished_jobs: core.queues().jobs() + core.jobs_of_hub() == 0,
+            has_finished_jobs: core.queues().workers().jobs() + core.jobs_of_hub() == 0,
             has_long_requests: services.has_requests_from(self.requests_until),
             has_delivered: !connections.are_behind,
             has_forwarded: !connections.has_stopped_senders && core.has_forwarded_marked(),
@@ -279,7 +279,10 @@ impl Drain {
 
     pub(super) fn abandoned(&self, core: &Core) -> Abandoned {
         Abandoned {
-            jobs: self.left_jobs.unwrap_or_else(|| core.queues().jobs()) + core.jobs_of_hub(),
+            jobs: self
+                .left_jobs
+                .unwrap_or_else(|| core.queues().workers().jobs())
+                + core.jobs_of_hub(),
             requests: core.services().abandoned() + core.services().unfinished(),
             edges: self.left_edges.unwrap_or_else(|| core.unmoved_edges()),
         }

@@ -55,25 +55,6 @@ impl Queues {
         self.pushes.may_read(client, &self.context.limits)
     }
 
-    /// Whether a publisher must wait for a group. [`Output::Client`] follows when it may continue.
-    pub(crate) fn slows(&self, client: ClientId) -> bool {
-        self.pushes.slows(client)
-    }
-
-    /// From now on, refuses a client's pushes to a full queue, as the client has asked. Without
-    /// this, such pushes wait for room, and the node may have to stop reading the client's
-    /// connection.
-    pub(crate) fn handle_refusals_wanted(&mut self, client: ClientId) {
-        self.pushes.refuse_when_full(client);
-    }
-
-    /// Accepts a client's pushes to a queue again, because the client has given up a refused push.
-    /// To keep the order of tasks, the node accepts no later push until the refused one is resent
-    /// or given up.
-    pub(crate) fn handle_resume(&mut self, client: ClientId, queue: &[u8]) {
-        self.pushes.resume(client, queue);
-    }
-
     /// The sequence numbers of the tasks that this node's clients have pushed, and that are not
     /// committed yet. This node numbers the tasks in the order of their arrival.
     pub fn uncommitted(&self) -> BTreeSet<u64> {
@@ -130,12 +111,6 @@ impl Queues {
     /// changes, so the driver must ask again after a while.
     pub(crate) fn has_share(&self, client: ClientId) -> bool {
         self.pushes.has_share(client, &self.context.limits)
-    }
-
-    /// Sets or removes the name of a restricted client. All connections with one name share a
-    /// budget for uncommitted tasks.
-    pub(crate) fn handle_share(&mut self, client: ClientId, name: Option<&str>) {
-        self.pushes.set_name(client, name);
     }
 
     /// Sets, for each restricted client, the prefixes of the queue names that it may use. A queue
@@ -246,11 +221,6 @@ impl Queues {
         self.workers.queue_of(client, TaskId::parse(id)?)
     }
 
-    /// The tasks in flight at a worker, each with the name of its queue, in no order.
-    pub(crate) fn tasks_of(&self, client: ClientId) -> impl Iterator<Item = (TaskId, &Bytes)> {
-        self.workers.tasks_of(client)
-    }
-
     /// A worker has disconnected.
     pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
         self.enter(now);
@@ -314,12 +284,6 @@ impl Queues {
     /// Whether a client gets tasks without reporting them as done or failed, as a PULL socket does.
     pub fn is_silent(&self, client: ClientId) -> bool {
         self.workers.is_silent(client)
-    }
-
-    /// Whether a worker has tasks, and all were pushed after it came. The age of a task from
-    /// across an uplink is not known.
-    pub(crate) fn has_only_new_tasks(&self, client: ClientId) -> bool {
-        self.workers.has_only_new_tasks(client)
     }
 
     /// The number of tasks that a worker has been given and has not finished yet.

@@ -50,7 +50,7 @@ use crate::wire::{PartitionId, PartitionSet, Trailing};
 /// message that is queued for a peer. At a node with a disk, a replica acks a change only after the
 /// disk has synced it.
 #[derive(Debug)]
-pub(super) struct Context {
+pub(crate) struct Context {
     pub(super) me: Instance,
     pub(super) limits: Limits,
     pub(super) budgets: Budgets,

@@ -76,22 +76,8 @@ impl Queues {
             || self.owner.is_drained(&self.context) && self.replicas.are_released()
     }
 
-    /// How many tasks the drain must let its local workers finish.
-    pub(crate) fn jobs(&self) -> usize {
-        self.workers.jobs()
-    }
-
     pub(crate) fn has_bulk_work(&self) -> bool {
         self.context.steps.due().is_some()
-    }
-
-    pub(crate) fn has_silent_workers(&self) -> bool {
-        self.workers.is_any_silent()
-    }
-
-    /// Notes which tasks clients have pushed so far, so that the drain can wait for their commits.
-    pub(crate) fn mark_pushed(&mut self) {
-        self.pushes.mark();
     }
 
     /// Lets tasks that this draining node's clients have pushed be committed even to full queues,
@@ -102,7 +88,7 @@ impl Queues {
         self.context.start_ticking();
     }
 
-    /// Whether any task that clients had pushed before the call of [`Self::mark_pushed`] is still
+    /// Whether any task that clients had pushed before the call of `Pushes::mark` is still
     /// uncommitted, so that the drain must wait for it. False if neither another node nor the disk
     /// could take it.
     pub(crate) fn has_marked(&self) -> bool {

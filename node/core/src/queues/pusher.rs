@@ -39,7 +39,7 @@ use crate::wire::queues::Pushed;
 /// **Invariant:** each entry of `queues` has at least one task, and `budget` counts exactly the
 /// tasks in `queues`.
 #[derive(Debug, Default)]
-pub(super) struct Pushes {
+pub(crate) struct Pushes {
     queues: BTreeMap<Bytes, Outgoing>,
     numbers: Numbers,
     budget: Budget,
@@ -86,7 +86,7 @@ impl Pushes {
     }
 
     /// Notes which tasks are uncommitted now, so that a drain can wait for just these tasks.
-    pub(super) fn mark(&mut self) {
+    pub(crate) fn mark(&mut self) {
         let newest = self.queues.values().filter_map(Outgoing::newest);
         self.marked = newest.max().unwrap_or(0);
     }
@@ -117,11 +117,14 @@ impl Pushes {
 
     /// From now on, answers this client's pushes with an error when it has too many uncommitted
     /// tasks. By default, the node stops reading from the client instead.
-    pub(super) fn refuse_when_full(&mut self, client: ClientId) {
+    pub(crate) fn refuse_when_full(&mut self, client: ClientId) {
         self.refusals.open(client);
     }
 
-    pub(super) fn resume(&mut self, client: ClientId, queue: &[u8]) {
+    /// Accepts a client's pushes to a queue again, because the client has given up a refused push.
+    /// To keep the order of tasks, the node accepts no later push until the refused one is resent
+    /// or given up.
+    pub(crate) fn resume(&mut self, client: ClientId, queue: &[u8]) {
         self.refusals.resume(client, queue);
     }
 
@@ -129,7 +132,9 @@ impl Pushes {
         self.budget.may_read(client, limits) || self.refusals.are_wanted_by(client)
     }
 
-    pub(super) fn set_name(&mut self, client: ClientId, name: Option<&str>) {
+    /// Sets or removes the name of a restricted client. All connections with one name share a
+    /// budget for uncommitted tasks.
+    pub(crate) fn set_name(&mut self, client: ClientId, name: Option<&str>) {
         self.budget.set_name(client, name);
     }
 
@@ -143,7 +148,9 @@ impl Pushes {
         self.queues.values().flat_map(Outgoing::numbers).collect()
     }
 
-    pub(super) fn committed(&self) -> u64 {
+    /// The number of tasks that this node's clients have pushed and that have been committed, since
+    /// the node started.
+    pub(crate) fn committed(&self) -> u64 {
         self.committed
     }
 

@@ -36,7 +36,7 @@ use crate::workers::relay::Reporter;
 /// worker with unsent progress is in `progressed`, and one from which tasks are held back is in
 /// `isolating`, so that the next tick finds them.
 #[derive(Debug, Default)]
-pub(super) struct Workers {
+pub(crate) struct Workers {
     clients: BTreeMap<ClientId, Worker>,
     reports: Reports,
     relay: Relay,
@@ -75,7 +75,8 @@ impl Workers {
         self.clients.get(&client).map_or(0, |it| it.busy())
     }
 
-    pub(super) fn tasks_of(&self, client: ClientId) -> impl Iterator<Item = (TaskId, &Bytes)> {
+    /// The tasks in flight at a worker, each with the name of its queue, in no order.
+    pub(crate) fn tasks_of(&self, client: ClientId) -> impl Iterator<Item = (TaskId, &Bytes)> {
         self.clients
             .get(&client)
             .into_iter()

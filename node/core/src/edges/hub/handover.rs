@@ -71,7 +71,7 @@ impl Handover {
         has_changed |= topics.advance(context, stream, wanted, filter)?;
 
         let router = &mut context.base.patterns.router;
-        if topics.take_passed().is_some() || stream.is_moving() && !router.expects_moves() {
+        if topics.take_passed().is_some() || stream.is_moving() && !router.gates().is_counting() {
             return Err(Broken);
         }
 
@@ -82,7 +82,7 @@ impl Handover {
             match router.flush_progress(*flush) {
                 FlushProgress::Withdrawn => return Err(Broken),
                 FlushProgress::Passed if router.has_published_all(client) => {
-                    *self = Self::Sending(router.shut_gate(client).ok_or(Broken)?);
+                    *self = Self::Sending(router.gates_mut().shut(client).ok_or(Broken)?);
                 }
                 FlushProgress::Passed | FlushProgress::Waiting => {}
             }

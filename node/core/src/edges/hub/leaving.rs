@@ -76,7 +76,7 @@ impl Hub {
             context.write(client, &Packet::Leaving);
         }
 
-        context.base.patterns.router.expect_moves();
+        context.base.patterns.router.gates_mut().begin_counting();
         self.moves.until = self.moves.until.max(connection.move_ends);
         self.moves.check_at = Some(context.now);
     }
@@ -136,9 +136,9 @@ impl Hub {
         }
 
         // The outbox of an edge that has not moved in time must go on here.
-        self.review.is_needed |= context.base.router().expects_moves();
+        self.review.is_needed |= context.base.router().gates().is_counting();
         if !is_any_moving {
-            context.base.patterns.router.end_moves();
+            context.base.patterns.router.gates_mut().end_counting();
             self.moves = Moves::default();
         }
     }

@@ -178,7 +178,7 @@ impl Proxy {
 /// node. The list has a limit. The edge sends reports on unlisted tasks to the hub's next node,
 /// which passes them to the queues' owners.
 fn holding(base: &Base, client: ClientId) -> Frame {
-    let tasks = base.queues().tasks_of(client);
+    let tasks = base.queues().workers().tasks_of(client);
     let mut tasks =
         Vec::from_iter(tasks.map(|(id, queue)| ((id.origin, id.number), queue.clone())));
     tasks.sort_unstable();

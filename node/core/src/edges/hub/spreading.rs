@@ -130,7 +130,7 @@ impl Hub {
         self.spreading.asked.retain(|it| self.roster.has(it));
 
         // Wait for the earlier moves, so that the counts show where those edges have gone.
-        let is_busy = context.common.is_leaving || context.base.router().expects_moves();
+        let is_busy = context.common.is_leaving || context.base.router().gates().is_counting();
         if is_busy || context.now < self.spreading.not_before {
             return;
         }

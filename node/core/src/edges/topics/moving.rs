@@ -75,7 +75,12 @@ impl Topics {
             is_new: false,
             ..Self::open(context, owner)
         };
-        context.base.patterns.router.hold_gate(topics.client());
+        context
+            .base
+            .patterns
+            .router
+            .gates_mut()
+            .hold(topics.client());
         topics
     }
 

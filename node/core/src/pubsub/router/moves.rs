@@ -6,6 +6,7 @@ use super::Router;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::pubsub::publish::owner::message_at;
+use crate::pubsub::subscribers::gates::Gates;
 use crate::pubsub::subscribers::receiver::push;
 use crate::wire::edges::Passed;
 use crate::wire::pubsub::FIRST_FLUSH;
@@ -21,20 +22,13 @@ pub(crate) enum FlushProgress {
 }
 
 impl Router {
-    /// Prepares this node for the move of its edges' subscriptions to other nodes. From now
-    /// on, it tracks up to which sequence numbers it has delivered messages, so that the next node
-    /// can continue there.
-    pub(crate) fn expect_moves(&mut self) {
-        self.context.gates.begin_counting();
+    /// The gates, which let the subscriptions of a client move to another node without a gap.
+    pub(crate) fn gates(&self) -> &Gates {
+        &self.context.gates
     }
 
-    pub(crate) fn expects_moves(&self) -> bool {
-        self.context.gates.is_counting()
-    }
-
-    /// Ends what [`Router::expect_moves`] has begun, at a node that stays.
-    pub(crate) fn end_moves(&mut self) {
-        self.context.gates.end_counting();
+    pub(crate) fn gates_mut(&mut self) -> &mut Gates {
+        &mut self.context.gates
     }
 
     /// Sends a flush to all peers. Each answers behind the published messages that it has already
@@ -58,19 +52,6 @@ impl Router {
             true => FlushProgress::Passed,
             false => FlushProgress::Waiting,
         }
-    }
-
-    /// Stops queuing messages for a client that moves to another node. Returns the sequence number
-    /// of the last message that this node has delivered from each stream, so that the new node can
-    /// continue there. Returns `None` if these numbers were not all tracked.
-    pub(crate) fn shut_gate(&mut self, client: ClientId) -> Option<Vec<Passed>> {
-        self.context.gates.shut(client)
-    }
-
-    /// Holds back the published messages for a client that is moving here from another node, until
-    /// [`Router::open_gate`] is called. Last values are not held back.
-    pub(crate) fn hold_gate(&mut self, client: ClientId) {
-        self.context.gates.hold(client);
     }
 
     /// Queues the messages that were held back for a client while it moved here from another node.

@@ -73,6 +73,7 @@ impl Gates {
         self.passed.is_some()
     }
 
+    /// Ends what [`Self::begin_counting`] has begun, at a node that stays.
     pub(crate) fn end_counting(&mut self) {
         self.passed = None;
     }
@@ -119,6 +120,8 @@ impl Gates {
         false
     }
 
+    /// Holds back the published messages for a client that is moving here from another node, until
+    /// [`Self::open`] is called. Last values are not held back.
     pub(crate) fn hold(&mut self, client: ClientId) {
         self.set(client.0, Some(Gate::Holding(Vec::new(), 0)));
     }

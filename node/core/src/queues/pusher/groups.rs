@@ -104,7 +104,8 @@ impl Pushes {
         }
     }
 
-    pub(in crate::queues) fn slows(&self, client: ClientId) -> bool {
+    /// Whether a publisher must wait for a group. `Output::Client` follows when it may continue.
+    pub(crate) fn slows(&self, client: ClientId) -> bool {
         let mut later = self.slowed.range((client, Bytes::new())..);
         later.next().is_some_and(|it| it.0 == client)
     }

@@ -49,7 +49,7 @@ impl Workers {
 
     /// The number of unfinished tasks at the workers that get no new ones during a drain: those
     /// that ack, and those of an edge.
-    pub(in crate::queues) fn jobs(&self) -> usize {
+    pub(crate) fn jobs(&self) -> usize {
         let count = |(client, worker): (&ClientId, &Worker)| {
             let tasks = worker.tasks();
             tasks.filter(|it| !goes_on(*client, worker, it.1)).count()
@@ -79,7 +79,7 @@ impl Workers {
         self.clients.keys().any(|it| self.is_awaited(*it))
     }
 
-    pub(in crate::queues) fn is_any_silent(&self) -> bool {
+    pub(crate) fn is_any_silent(&self) -> bool {
         self.clients.values().any(|it| it.silent().has_queues())
     }
 

@@ -35,7 +35,7 @@ impl Workers {
     }
 
     /// Whether a worker has tasks, and all were pushed after it came.
-    pub(in crate::queues) fn has_only_new_tasks(&self, client: ClientId) -> bool {
+    pub(crate) fn has_only_new_tasks(&self, client: ClientId) -> bool {
         self.clients.get(&client).is_some_and(|worker| {
             let last_old = worker.starting.last_old;
             worker.busy() > 0 && last_old.is_none_or(|id| worker.queue_of(id).is_none())
