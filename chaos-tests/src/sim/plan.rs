@@ -451,6 +451,7 @@ impl Plan {
         };
         zmesh_core::invariants::enable();
         let mut core = Core::new(me, limits, now);
+        core.set_explaining(self.is_traced);
         self.edges.configure(&mut core, host);
         self.load_rules(&mut core, host, self.budgets.kept_size, now);
         core

@@ -54,8 +54,8 @@ const ARROWS: [(&str, &[&str]); 9] = [
 const LAYERS: [(&str, &str); 3] = [
     (
         "node/core/src/",
-        "invariants text memory mesh stats names settings wire disk output command workers \
-         peers copies \
+        "invariants text decisions memory mesh stats names settings wire disk output command \
+         workers peers copies \
          pubsub values queues services rules patterns clients endpoints tunnels storage base edges \
          core life dialing connection lib",
     ),

@@ -143,6 +143,20 @@ fn a_bench_starts_as_many_nodes_as_asked() {
     }
 }
 
+#[cfg(unix)]
+#[test]
+fn the_debug_log_has_the_decisions_of_the_core() {
+    let filter = "info,zmesh_node::driver::decisions=debug";
+    let (node, _) = crate::support::node(&["--log", filter]);
+    kill("-TERM", &node.pid());
+    let log = node.run().stderr;
+    assert!(
+        log.contains("ring: its size is now 1; this node enters"),
+        "{log}"
+    );
+    assert!(log.contains("drain: is complete"), "{log}");
+}
+
 #[test]
 fn a_healthy_mesh_prints_its_table_and_logs_nothing() {
     let mut dev = Program::start(&["dev", "--port", "0"]);

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 
 pub use self::input::{Input, Rules};
 use crate::clients::Clients;
+use crate::decisions::Decisions;
 use crate::endpoints::{Candidacies, Endpoints};
 use crate::mesh::{Absences, Instance, Mesh, Time};
 use crate::patterns::context::Context;
@@ -45,6 +46,7 @@ impl Base {
                 protection: Default::default(),
                 now,
                 outputs: VecDeque::new(),
+                decisions: Decisions::default(),
             },
             patterns: Patterns::new(me, limits, now),
             rules: MeshRules::new(me),

@@ -15,6 +15,7 @@ mod barriers;
 mod clients;
 mod disk;
 mod edges;
+mod explain;
 mod leaving;
 mod links;
 mod members;
@@ -23,10 +24,12 @@ mod mesh;
 mod moves;
 mod output;
 mod rules;
+mod timers;
 
 use bytes::Bytes;
 
 use self::barriers::Barriers;
+use self::explain::LastingWaits;
 pub use self::moves::Move;
 use crate::base::Base;
 pub use crate::base::{Input, Rules};
@@ -65,6 +68,7 @@ pub struct Core {
     deletions: Deletions,
     tunnels: tunnels::State,
     barriers: Barriers,
+    waits: LastingWaits,
     budgets: Budgets,
     course: Option<moves::Course>,
     /// The value of `Absences::changes` when the driver was last told to send the peers news about
@@ -84,6 +88,7 @@ impl Core {
             tunnels: tunnels::State::default(),
             course: None,
             barriers: Barriers::default(),
+            waits: LastingWaits::default(),
             budgets: Budgets::default(),
             announced: 0,
             doubts_disk: false,
@@ -429,5 +434,6 @@ impl Core {
         if is_tick || self.base.disk.is_restoring() != was_restoring {
             self.review_absences();
         }
+        self.review_waits();
     }
 }

@@ -6,8 +6,8 @@
 //!
 //! The modules are layers. Each uses only those before it:
 //!
-//! 1. Basics: [`invariants`], [`text`], [`memory`], [`mesh`], [`stats`], [`names`] and
-//!    [`settings`].
+//! 1. Basics: [`invariants`], [`text`], `decisions`, [`memory`], [`mesh`], [`stats`], [`names`]
+//!    and [`settings`].
 //! 2. What enters and leaves: [`wire`] for other nodes, [`disk`] and [`output`] for
 //!    the driver, [`command`] and [`workers`] for clients.
 //! 3. `peers`: the other processes, and the sessions that carry the messages of all patterns.
@@ -26,6 +26,7 @@ pub mod command;
 pub mod connection;
 mod copies;
 pub mod core;
+mod decisions;
 pub mod dialing;
 pub mod disk;
 mod edges;

@@ -8,6 +8,7 @@ mod absences;
 mod barrier;
 mod contact;
 mod disks;
+mod explain;
 mod ids;
 mod min_copies;
 mod mix;
@@ -23,6 +24,7 @@ mod topology;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use foldhash::HashSet;
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
@@ -86,6 +88,8 @@ pub struct Mesh {
     sites: Arc<Sites>,
     /// The state that gossip reports for each process, even for dead ones that this node never met.
     standings: Arc<BTreeMap<Instance, Standing>>,
+    /// The peers' gossip records, for their names in the debug log.
+    records: Arc<BTreeMap<Instance, Bytes>>,
     /// The state of the links and the barrier to each peer that is alive, is reported dead, or has
     /// a link with this node.
     contacts: BTreeMap<Instance, Contact>,
@@ -132,6 +136,7 @@ impl Mesh {
             live: HashSet::default(),
             sites: Arc::default(),
             standings: Arc::default(),
+            records: Arc::default(),
             contacts: BTreeMap::new(),
             barriers: 0,
             recovery: Recovery::at_start(),
@@ -158,6 +163,7 @@ impl Mesh {
     pub fn handle_topology(&mut self, topology: &Topology, now: Time) {
         let awake = self.awake_time(now);
         self.note_record(&topology.record, now);
+        self.note_records(topology);
         let sites = Sites::of(topology);
         if sites != *self.sites {
             self.sites = Arc::new(sites);

@@ -36,6 +36,7 @@ mod context;
 mod copy;
 mod disk;
 mod dispatch;
+mod explain;
 mod failure;
 mod inquiries;
 mod leaving;

@@ -37,6 +37,7 @@ mod context;
 mod copies;
 pub(crate) mod deleting;
 mod dispatch;
+mod explain;
 mod fetches;
 mod history;
 mod log;
@@ -77,6 +78,7 @@ use self::claims::Claims;
 use self::clock::Readings;
 use self::context::Context;
 use self::copies::Copies;
+use self::explain::Merges;
 use self::fetches::Fetches;
 pub use self::history::{Tombstones, Trimmed};
 use self::log::Log;
@@ -113,6 +115,7 @@ pub struct LastValues {
     replicas: Replicas,
     offers: Offers,
     incoming: Incoming,
+    merges: Merges,
     fetches: Fetches,
     reads: Reads,
     room: Room,
@@ -161,6 +164,7 @@ impl LastValues {
             replicas: Replicas::default(),
             offers: Offers::default(),
             incoming: Incoming::default(),
+            merges: Merges::default(),
             fetches: Fetches::default(),
             reads: Reads::default(),
             room: Room::default(),

@@ -7,6 +7,7 @@
 mod admission;
 mod client_info;
 mod crossing;
+mod decisions;
 mod dialing;
 mod differing;
 mod disk;
@@ -324,6 +325,8 @@ impl Driver {
         while let Some(output) = core.poll_output() {
             self.act_on(&core, output);
         }
+        decisions::log(&mut core);
+
         if core.next_deadline() < self.alarm.get() {
             self.alarm.set(Time::ZERO);
             self.due.notify_one();

@@ -45,6 +45,9 @@ impl Data {
                     DialError::Reset(address) => gossiper.machine.handle_reset(&address, now),
                 }
             }
+            while let Some(line) = self.core.take_decision() {
+                (outside.watch).trace(|| format!("{:?}: {line}", self.process));
+            }
             if !any {
                 return;
             }

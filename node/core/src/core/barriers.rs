@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Core;
+use crate::decisions::Wait;
 use crate::mesh::Instance;
 use crate::output::Output;
 use crate::wire::Carried;
@@ -20,8 +21,27 @@ pub(super) struct Barriers(BTreeMap<Instance, Barrier>);
 struct Barrier {
     number: u64,
     ring: u64,
-    agrees: bool,
+    /// Why this node does not agree yet, if it does not.
+    dissent: Option<Dissent>,
     is_answered: bool,
+}
+
+/// A reason for which this node does not agree to a peer's barrier.
+#[derive(Clone, Copy, Debug)]
+enum Dissent {
+    Ring,
+    Values,
+    Queues,
+}
+
+impl Dissent {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::Ring => "their rings differ",
+            Self::Values => "it has yet to send that node last values",
+            Self::Queues => "it has yet to begin the hand-off of a queue to that node",
+        }
+    }
 }
 
 impl Core {
@@ -31,7 +51,7 @@ impl Core {
         let barrier = Barrier {
             number,
             ring,
-            agrees: false,
+            dissent: Some(Dissent::Ring),
             is_answered: true,
         };
         self.barriers.0.insert(peer, barrier);
@@ -53,7 +73,9 @@ impl Core {
         let sessions = &self.base.context.sessions;
         let all = &mut self.barriers.0;
         all.retain(|it, _| mesh.state_of(*it).is_any_up() || sessions.has_member(*it));
-        let open = all.iter().filter(|it| it.1.is_answered && !it.1.agrees);
+        let open = all
+            .iter()
+            .filter(|(_, it)| it.is_answered && it.dissent.is_some());
         for peer in Vec::from_iter(open.map(|it| *it.0)) {
             self.answer_barrier(peer, false);
         }
@@ -67,13 +89,18 @@ impl Core {
         };
 
         let has_same_ring = mesh.is_live(peer) && mesh.ring().digest() == barrier.ring;
-        barrier.agrees = has_same_ring && patterns.values.has_handed_off(peer);
-        if barrier.agrees && patterns.queues.delays_handoff(peer) {
+        barrier.dissent = if !has_same_ring {
+            Some(Dissent::Ring)
+        } else if !patterns.values.has_handed_off(peer) {
+            Some(Dissent::Values)
+        } else if patterns.queues.delays_handoff(peer) {
             patterns.queues.note_same_ring(peer);
-            barrier.agrees = false;
-        }
+            Some(Dissent::Queues)
+        } else {
+            None
+        };
 
-        if is_due || barrier.agrees {
+        if is_due || barrier.dissent.is_none() {
             barrier.is_answered = false;
             patterns.note_barrier(peer);
             self.base.context.outputs.push_back(Output::Link(peer));
@@ -83,19 +110,50 @@ impl Core {
     /// Takes the next barrier message that is due for a peer: this node's own barrier, or its
     /// answer to the peer's barrier.
     pub(super) fn next_barrier(&mut self, peer: Instance) -> Option<Carried> {
-        if let Some(number) = self.base.context.mesh.take_barrier(peer) {
-            let ring = self.base.context.mesh.ring().digest();
+        let context = &mut self.base.context;
+        let mesh = &mut context.mesh;
+        if let Some(number) = mesh.take_barrier(peer) {
+            context.decisions.note(|| {
+                let name = mesh.name_of(peer);
+                let reason = mesh.barrier_reason(peer);
+                format!("barrier: sends number {number} to {name}, because {reason}")
+            });
+            let ring = mesh.ring().digest();
             return Some(Carried::Mesh(Message::CatchUp { number, ring }));
         }
+
         let barrier = self.barriers.0.get_mut(&peer);
         let barrier =
             barrier.filter(|it| !it.is_answered && self.base.patterns.may_answer_barrier(peer))?;
         barrier.is_answered = true;
         let number = barrier.number;
-        let agrees = barrier.agrees;
+        let agrees = barrier.dissent.is_none();
+        context.decisions.note(|| {
+            let name = mesh.name_of(peer);
+            match barrier.dissent.map(Dissent::describe) {
+                None => format!("barrier: agrees to number {number} of {name}"),
+                Some(why) => format!("barrier: does not agree to number {number} of {name}: {why}"),
+            }
+        });
+
         if !agrees {
             self.answer_barrier(peer, false);
         }
         Some(Carried::Mesh(Message::CaughtUp { number, agrees }))
+    }
+
+    /// Adds a wait for each barrier of a live peer that this node has not agreed to.
+    pub(super) fn list_dissents(&self, waits: &mut Vec<Wait>) {
+        let mesh = self.mesh();
+        for (peer, barrier) in self.barriers.0.iter().filter(|it| mesh.is_live(*it.0)) {
+            let why = match barrier.dissent {
+                Some(dissent) => dissent.describe(),
+                None if barrier.is_answered => continue,
+                None => "its answer waits behind other messages",
+            };
+            let name = mesh.describe(*peer);
+            let text = format!("barrier: this node has not agreed with {name}: {why}");
+            waits.push(Wait::at(barrier.number, text));
+        }
     }
 }

@@ -180,6 +180,11 @@ impl Core {
                 self.take_barrier(peer, number, ring);
             }
             Carried::Mesh(Message::CaughtUp { number, agrees }) => {
+                context.decisions.note(|| {
+                    let name = context.mesh.name_of(peer);
+                    let verb = if agrees { "agrees" } else { "does not agree" };
+                    format!("barrier: {name} {verb} to number {number}")
+                });
                 context.mesh.handle_answer(peer, number, agrees, now);
                 patterns.share_mesh(context);
                 if context.mesh.strict_coverage() != Coverage::Complete {

@@ -1,6 +1,8 @@
 //! Updates the [`Mesh`](crate::mesh::Mesh) when members or links change, and passes the result to
 //! the other parts of the core.
 
+use std::sync::Arc;
+
 use super::Core;
 use crate::mesh::{Awake, Instance, LinkEvent, PAUSE, Time, Topology};
 use crate::wire::Carried;
@@ -58,6 +60,7 @@ impl Core {
             .handle_topology(&patterns.values, &topology, context.now);
 
         let before = context.mesh.live().clone();
+        let former_ring = Arc::clone(context.mesh.ring());
         self.base
             .absences
             .handle_topology(&mut context.mesh, &topology, context.now);
@@ -66,6 +69,10 @@ impl Core {
             .notices_mut()
             .handle_record(&topology.record);
         self.base.clients.announce_state(&context.mesh);
+        if !Arc::ptr_eq(&former_ring, context.mesh.ring()) {
+            let decisions = &mut context.decisions;
+            decisions.note(|| context.mesh.describe_ring_change(&former_ring));
+        }
 
         let live = context.mesh.live();
         let returned = live.difference(&before).copied();

@@ -63,6 +63,8 @@ pub(super) struct Drain {
     awaited: Vec<Instance>,
     has_announced: bool,
     hold: Option<Hold>,
+    /// What the debug log last named as the drain's wait.
+    logged_wait: &'static str,
     /// The jobs and edges that were left when the node began to disconnect them.
     left_jobs: Option<usize>,
     left_edges: Option<usize>,
@@ -136,12 +138,33 @@ impl Drain {
             awaited: Vec::new(),
             has_announced: false,
             hold: None,
+            logged_wait: "",
             left_jobs: None,
             left_edges: None,
         }
     }
 
+    /// Takes the steps that are due, and returns the next action for the driver.
     pub(super) fn advance(
+        &mut self,
+        core: &mut Core,
+        members: Option<&Members>,
+        connections: Connections,
+        now: Time,
+    ) -> Option<Act> {
+        let act = self.next_act(core, members, connections, now);
+
+        let decisions = &mut core.base.context.decisions;
+        let wait = self.waits_for();
+        if let Some(act) = act {
+            decisions.note(|| format!("drain: {}", act.describe()));
+        } else if std::mem::replace(&mut self.logged_wait, wait) != wait && !wait.is_empty() {
+            decisions.note(|| format!("drain: its next step waits for {wait}"));
+        }
+        act
+    }
+
+    fn next_act(
         &mut self,
         core: &mut Core,
         members: Option<&Members>,

@@ -102,6 +102,29 @@ pub enum Act {
     Leave,
 }
 
+impl Act {
+    /// Describes the action for the debug log.
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Self::MarkSent => "notes how much its clients have sent",
+            Self::StopSenders => "disconnects the senders whose messages are stuck",
+            Self::StopPushers => "disconnects the pushers, whose new tasks would be lost",
+            Self::StopAllSenders => "disconnects all senders, because the whole mesh stops",
+            Self::StopCallers(_) => "disconnects slow requesters after their next reply",
+            Self::AnnounceHandOff => "announces that it has handed off its data",
+            Self::PauseSlowWorkers => "gives slow workers no more requests",
+            Self::CloseTunnels => "closes its tunnels",
+            Self::CloseCallers => "disconnects plain requesters after their next reply",
+            Self::PauseWorkers => "gives workers only the requests of its own clients",
+            Self::CloseSenders => "accepts no more clients, and disconnects the senders",
+            Self::RetireWorkers => "gives its workers no more work",
+            Self::Withdraw => "removes its subscriptions",
+            Self::CloseSubscribers => "disconnects subscribers when they have read their messages",
+            Self::Leave => "is complete",
+        }
+    }
+}
+
 /// The steps of a drain in order, each named after what the node waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {

@@ -6,6 +6,7 @@
 //! and the registrations of workers that belong at this node.
 
 use crate::invariants::invariant;
+
 /// The kind of interruption that may have delayed a peer's messages, so that they count as old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Gap {
@@ -15,6 +16,16 @@ pub(super) enum Gap {
     Cut,
     /// This node's process was paused.
     Pause,
+}
+
+impl Gap {
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Self::Stall => "its link has carried nothing for a while",
+            Self::Cut => "it was silent, or counted as dead",
+            Self::Pause => "this node was paused",
+        }
+    }
 }
 
 /// The state of the barrier to one peer.

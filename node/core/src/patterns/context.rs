@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use crate::decisions::Decisions;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
 use crate::peers::Sessions;
@@ -21,6 +22,7 @@ pub(crate) struct Context {
     pub(crate) now: Time,
     /// Pending outputs of the core. They are polled before the patterns' own outputs.
     pub(crate) outputs: VecDeque<Output>,
+    pub(crate) decisions: Decisions,
 }
 
 impl Context {

@@ -35,6 +35,7 @@ use super::disk::{Journal, Parked, Stored};
 use super::sequences::ChangeSeq;
 use super::timers::TICK;
 use super::{DropReason, Limits};
+use crate::decisions::Decisions;
 use crate::memory::Budgets;
 use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::names::Prefixes;
@@ -76,6 +77,7 @@ pub(crate) struct Context {
     pub(super) outbox: Outbox,
     pub(super) stranded: Stranded,
     pub(super) outputs: VecDeque<Output>,
+    pub(super) decisions: Decisions,
     /// The time of the next tick, which checks the timers of all work queues. `None` while nothing
     /// needs checking.
     next_tick: Option<Time>,
@@ -119,6 +121,7 @@ impl Context {
             outbox: Outbox::default(),
             stranded: Stranded::default(),
             outputs: VecDeque::new(),
+            decisions: Decisions::default(),
             next_tick: None,
             seq: 0,
             journal: None,

@@ -159,6 +159,9 @@ impl Queues {
         let context = &mut self.context;
         let owner = &mut self.owner;
         for (queue, amount) in self.replicas.spares_mut().take_promoted() {
+            context.decisions.note_queue(&queue, || {
+                "promotes a replica or a parked copy, whose other copy may be gone".into()
+            });
             owner.expect_copy(context, context.me, &queue, amount);
         }
         while let Some((queue, piece)) = self.replicas.advance_spares(context) {

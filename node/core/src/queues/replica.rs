@@ -173,6 +173,11 @@ impl Replicas {
         self.queues.is_empty() && self.spares.is_empty()
     }
 
+    /// The owner and the queue of each replica.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &PeerQueue> {
+        self.queues.keys()
+    }
+
     /// Whether this node still has tasks of a queue in a replica from a former owner.
     pub(super) fn has_former(&self, context: &Context, queue: &Bytes) -> bool {
         let owner = context.owner_of(queue);

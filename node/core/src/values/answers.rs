@@ -57,11 +57,15 @@ impl Answers {
     /// [`Answers::take_deferred`].
     pub(super) fn defer(
         &mut self,
-        context: &Context,
+        context: &mut Context,
         from: Instance,
         term: Term,
         claimed: PartitionSet,
     ) {
+        context.decisions.note(|| {
+            let name = context.mesh.name_of(from);
+            format!("values: answers the claim {term} of {name} only after loading the disk")
+        });
         self.deferred
             .retain(|node, _| context.mesh.live().contains(node));
         self.deferred.insert(from, (term, claimed));
@@ -106,6 +110,16 @@ impl Answers {
             }
         }
 
+        context.decisions.note(|| {
+            format!(
+                "values: {} claims {} partitions in term {term}: this node sends {} copies, and \
+                 refuses {} partitions that its ring assigns otherwise",
+                context.mesh.name_of(from),
+                claimed.len(),
+                answer.pending.len(),
+                answer.refused.len(),
+            )
+        });
         answer.granted = Some(claimed.without(&answer.refused).without(&answer.pending));
         self.open.insert(from, answer);
     }

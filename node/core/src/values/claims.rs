@@ -10,6 +10,7 @@ use super::copies::Copies;
 use super::timers::{
     BUSY_CLAIM_RETRY_AFTER, CLAIM_RETRY_AFTER, CLAIM_TIMEOUT, REFUSED_CLAIM_RETRY_AFTER,
 };
+use crate::decisions::Wait;
 use crate::invariants::invariant;
 use crate::mesh::{Awake, Instance, Time};
 use crate::wire::values::Message;
@@ -132,6 +133,13 @@ impl Claims {
         self.received_at = context.now;
         self.patience = BUSY_CLAIM_RETRY_AFTER;
         self.heard_at = context.awake_time();
+
+        context.decisions.note(|| {
+            let count = self.partitions.len();
+            let peers = self.waiting.len();
+            let term = self.current;
+            format!("values: claims {count} partitions from {peers} peers, in term {term}")
+        });
         self.ask(context);
     }
 
@@ -179,6 +187,10 @@ impl Claims {
         }
         if self.is_open() && context.awake_time() >= self.heard_at + CLAIM_TIMEOUT {
             for (node, awaited) in std::mem::take(&mut self.waiting) {
+                context.decisions.note(|| {
+                    let name = context.mesh.describe(node);
+                    format!("values: goes on without the answer of {name} to the claim")
+                });
                 self.unanswered
                     .insert((node, self.current), awaited.partitions);
             }
@@ -298,7 +310,7 @@ impl Claims {
     /// partitions except the `refused` ones.
     pub(super) fn handle_answer(
         &mut self,
-        context: &Context,
+        context: &mut Context,
         from: Instance,
         term: Term,
         refused: &PartitionSet,
@@ -311,6 +323,12 @@ impl Claims {
         }
         self.received_at = context.now;
         self.heard_at = context.awake_time();
+
+        context.decisions.note(|| {
+            let name = context.mesh.name_of(from);
+            let count = refused.len();
+            format!("values: {name} has answered the claim {term}, and refuses {count} partitions")
+        });
         for partition in refused.iter() {
             self.refused.insert(partition);
         }
@@ -318,7 +336,7 @@ impl Claims {
 
     /// Makes this node the owner of the claimed partitions that all peers have given up by now, and
     /// returns those partitions.
-    pub(super) fn take_over(&mut self, context: &Context, copies: &mut Copies) -> PartitionSet {
+    pub(super) fn take_over(&mut self, context: &mut Context, copies: &mut Copies) -> PartitionSet {
         let Some(granted) = self.take_granted(context) else {
             return PartitionSet::default();
         };
@@ -329,6 +347,14 @@ impl Claims {
         for partition in granted.iter() {
             self.note_term(copies.take_over(partition, self.current));
         }
+        if !self.is_open() {
+            context.decisions.note(|| {
+                let owned = copies.ownership().owned().and(&context.mine).len();
+                let assigned = context.mine.len();
+                format!("values: the claim is over: owns {owned} of its {assigned} partitions")
+            });
+        }
+
         self.hurried.subtract(&granted);
         self.plan_retry(context, copies.ownership().owned());
         granted
@@ -368,6 +394,20 @@ impl Claims {
             false => self.partitions.subtract(&granted),
         }
         Some(granted)
+    }
+
+    /// Adds a wait for each peer whose answer to a claim is missing.
+    pub(super) fn list_waits(&self, context: &Context, waits: &mut Vec<Wait>) {
+        for (node, awaited) in self.waiting.iter().filter(|_| self.is_open()) {
+            let name = context.mesh.describe(*node);
+            let text = format!("values: the claim waits for the answer and the copies of {name}");
+            waits.push(Wait::at(awaited.partitions.len() as u64, text));
+        }
+        for (node, _) in self.unanswered.keys() {
+            let name = context.mesh.describe(*node);
+            let text = format!("values: {name} may still have copies, because it missed a claim");
+            waits.push(Wait::new(text));
+        }
     }
 
     pub(super) fn next_deadline(&self) -> Option<Time> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::timers::NODE_FORGOTTEN_AFTER;
 use super::transfers::Transfers;
+use crate::decisions::Decisions;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 use crate::output::{Inner, Output};
 use crate::wire::pubsub::RecordAck;
@@ -38,6 +39,7 @@ pub(super) struct Context {
     open: BTreeMap<Instance, usize>,
     pub(super) transfers: Transfers,
     outputs: VecDeque<Output>,
+    pub(super) decisions: Decisions,
 }
 
 impl Context {
@@ -55,6 +57,7 @@ impl Context {
             open: BTreeMap::new(),
             transfers: Transfers::default(),
             outputs: VecDeque::new(),
+            decisions: Decisions::default(),
         }
     }
 
@@ -81,7 +84,8 @@ impl Context {
         let is_old = |since: &Time| self.now.saturating_sub(*since) >= 2 * NODE_FORGOTTEN_AFTER;
         self.gone
             .retain(|node, since| !self.mesh.live().contains(node) && !is_old(since));
-        (self.mine, self.orphaned) = Default::default();
+        self.mine = PartitionSet::default();
+        self.orphaned = PartitionSet::default();
 
         let members = mesh.ring().members();
         let gone = BTreeSet::from_iter(members.filter(|it| !self.mesh.live().contains(it)));

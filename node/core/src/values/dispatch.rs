@@ -190,6 +190,7 @@ impl LastValues {
         let offers = &mut self.offers;
         let partition = whole.partition;
         self.claims.note_term(whole.end.term);
+        self.merges.count(context, &whole);
 
         let is_claimed = self.claims.contains(partition);
         let wanted = offer.filter(|_| context.mine.contains(partition));

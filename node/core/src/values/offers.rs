@@ -86,6 +86,15 @@ impl Offers {
         self.covered.get(&partition) == Some(&Cover { node, offer: None })
     }
 
+    /// For each owner, how many copies of this node it has yet to confirm.
+    pub(super) fn unconfirmed(&self) -> BTreeMap<Instance, u64> {
+        let mut counts = BTreeMap::new();
+        for (_, cover) in self.covered.iter().filter(|(_, it)| it.offer.is_some()) {
+            *counts.entry(cover.node).or_default() += 1;
+        }
+        counts
+    }
+
     fn is_delivered(&self, partition: PartitionId, to: Instance) -> bool {
         let cover = self.covered.get(&partition).filter(|it| it.node == to);
         cover.is_some_and(|it| it.offer.is_none() || !self.undelivered.contains(partition))

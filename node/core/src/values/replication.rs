@@ -7,6 +7,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::replicas::Replicas;
 use super::timers::REPLICA_ACK_TIMEOUT;
+use crate::decisions::Wait;
 use crate::mesh::{Instance, Time};
 use crate::wire::values::Message;
 use crate::wire::{LogSeq, PartitionId, PartitionSet, ReplicationSeq};
@@ -115,6 +116,15 @@ impl Replication {
         };
         let stalled = self.sending.iter().filter(is_stalled);
         stalled.map(|(node, _)| *node).collect()
+    }
+
+    /// Adds a wait for each replica that has not acked all changes.
+    pub(super) fn list_waits(&self, context: &Context, waits: &mut Vec<Wait>) {
+        for (node, sending) in self.sending.iter().filter(|it| !it.1.unacked.is_empty()) {
+            let name = context.mesh.describe(*node);
+            let text = format!("values: writes wait for the ack of the replica at {name}");
+            waits.push(Wait::at(sending.acked, text));
+        }
     }
 
     /// Restarts the timeout for a replica's ack. Call it when a queued message is sent to that

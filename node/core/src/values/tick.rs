@@ -33,6 +33,7 @@ impl LastValues {
     }
 
     fn tick(&mut self) {
+        self.merges.report(&mut self.context);
         self.copies.report_finished(&mut self.context);
         for peer in self.owner.replication().stalled(&self.context) {
             self.replicate_all(peer);

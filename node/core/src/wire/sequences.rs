@@ -95,6 +95,12 @@ impl<Of> Seq<Of> {
     }
 }
 
+impl<Of> fmt::Display for Seq<Of> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(out)
+    }
+}
+
 impl<Of> Add<u64> for Seq<Of> {
     type Output = Self;
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 
 use crate::copies::Amount;
+use crate::decisions::Wait;
 use crate::mesh::{AGREEMENT_TIMEOUT, Awake, Instance, Mesh};
 use crate::queues::timers::HANDOFF_SILENCE_TIMEOUT;
 use crate::wire::queues::TaskId;
@@ -134,6 +135,22 @@ impl Incoming {
         let senders = overdue.iter().map(|it| (it.1, until));
         self.awaited_until.extend(senders);
         overdue
+    }
+
+    /// Adds a wait for each copy that is arriving from another node.
+    pub(in crate::queues) fn list_waits(&self, mesh: &Mesh, waits: &mut Vec<Wait>) {
+        for (queue, senders) in &self.queues {
+            for (from, progress) in senders.iter().filter(|it| *it.0 != mesh.me()) {
+                let name = mesh.describe(*from);
+                let arrived = progress
+                    .arrived
+                    .values()
+                    .copied()
+                    .fold(0, u64::wrapping_add);
+                let text = format!("waits for the next piece of the hand-off from {name}");
+                waits.push(Wait::at(arrived, text).of_queue(queue));
+            }
+        }
     }
 
     /// The nodes whose finished ids a queue has awaited for unusually long.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use super::QueueOwner;
 use super::queue::Source;
 use crate::copies::Amount;
+use crate::decisions::Wait;
 use crate::mesh::Instance;
 use crate::queues::context::Context;
 use crate::queues::copy::Held;
@@ -31,6 +32,16 @@ impl QueueOwner {
     ) {
         if !context.mesh.is_live(from) {
             return;
+        }
+
+        if !context.incoming.is_from(queue, from) {
+            context.decisions.note_queue(queue, || {
+                let name = context.mesh.name_of(from);
+                format!(
+                    "begins to merge a copy from {name}, with {} tasks",
+                    amount.items
+                )
+            });
         }
 
         let precedes = from == context.me
@@ -76,6 +87,7 @@ impl QueueOwner {
         });
         if last {
             context.incoming.close(queue, from, now);
+            self.note_merged(context, from, queue);
         }
         self.advance(context, queue);
     }
@@ -153,6 +165,27 @@ impl QueueOwner {
             .incoming
             .close(queue, context.me, context.awake_time());
         context.steps.defer(queue, context.now);
+        self.note_merged(context, context.me, queue);
+    }
+
+    fn note_merged(&self, context: &mut Context, from: Instance, queue: &Bytes) {
+        context.decisions.note_queue(queue, || {
+            let name = context.mesh.name_of(from);
+            let tasks = self.copy_of(queue).map_or(0, |it| it.store.len());
+            format!("has merged the last piece from {name}, and has {tasks} tasks")
+        });
+    }
+
+    /// Adds what the queues wait for, and the nodes that have yet to remove their replicas.
+    pub(in crate::queues) fn list_waits(&self, context: &Context, waits: &mut Vec<Wait>) {
+        for owned in self.queues.all().values() {
+            owned.list_waits(context, waits);
+        }
+        for key in self.queues.unreleased() {
+            let name = context.mesh.describe(key.node);
+            let wait = Wait::new(format!("waits for {name} to remove its former replica"));
+            waits.push(wait.of_queue(&key.queue));
+        }
     }
 
     pub(in crate::queues) fn merge_finished(

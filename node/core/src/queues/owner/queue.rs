@@ -14,6 +14,7 @@ mod commits;
 mod consumers;
 mod dead_letters;
 mod delivery;
+mod explain;
 mod failing;
 mod feed;
 mod giving;
@@ -295,7 +296,7 @@ impl OwnedQueue {
         }
 
         if self.arrival.has_unacked() && context.owns(self.name()) {
-            self.handoff.stop(context);
+            self.handoff.stop(context, self.copy.name());
             let is_alone = self.feeds().replica().is_none();
             self.arrival.ack(context, self.copy.name(), acked, is_alone);
         }
@@ -474,7 +475,7 @@ impl OwnedQueue {
     /// remove them.
     pub(super) fn close(mut self, context: &mut Context, releases: &mut Releases) {
         self.ask_deferred(context, None);
-        self.handoff.stop(context);
+        self.handoff.stop(context, self.copy.name());
         self.copy.release_all(context, releases);
     }
 

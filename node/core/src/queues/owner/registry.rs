@@ -15,7 +15,7 @@ use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::names::groups;
 use crate::queues::Counts;
-use crate::queues::context::Context;
+use crate::queues::context::{Context, PeerQueue};
 use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{DORMANT_AFTER, DORMANT_AFTER_IF_MANY};
 use crate::wire::queues::{FinishedIds, Message};
@@ -131,6 +131,11 @@ impl Registry {
     /// off, and all requests to remove replicas are acked.
     pub(super) fn is_drained(&self, context: &Context) -> bool {
         self.releases.is_idle() && self.queues.values().all(|it| it.is_drained(context))
+    }
+
+    /// The replicas that their nodes were asked to remove, and have not confirmed that yet.
+    pub(super) fn unreleased(&self) -> impl Iterator<Item = &PeerQueue> {
+        self.releases.unacked()
     }
 
     /// The queue with this name, which is created if necessary.

@@ -26,6 +26,10 @@ impl Releases {
         self.unacked.is_empty()
     }
 
+    pub(super) fn unacked(&self) -> impl Iterator<Item = &PeerQueue> {
+        self.unacked.iter()
+    }
+
     /// Tells a node to remove a replica.
     pub(super) fn release(&mut self, context: &mut Context, to: Instance, queue: &Bytes) {
         if context.mesh.is_live(to) {

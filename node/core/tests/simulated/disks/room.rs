@@ -128,3 +128,67 @@ fn a_delayed_task_runs_when_it_is_due_although_its_move_waits_for_room() {
     assert!(tasks.len() == 1 && tasks[0].ends_with("soon"), "{tasks:?}");
     assert!(stored.tasks_at(third) < TASKS / 10);
 }
+
+impl Stored {
+    fn explain(&mut self) {
+        for core in self.mesh.nodes.values_mut() {
+            core.set_explaining(true);
+        }
+    }
+
+    fn decisions(&mut self, node: u64) -> String {
+        let core = self.mesh.nodes.get_mut(&node).unwrap();
+        Vec::from_iter(std::iter::from_fn(|| core.take_decision())).join("\n")
+    }
+}
+
+#[test]
+fn the_debug_log_tells_why_a_hand_off_stalls_and_when_it_ends() {
+    let (mut stored, [owner, next, third]) = Stored::with_backlog();
+    stored.fill_disk(third);
+    stored.explain();
+    stored.mesh.leaving.insert(owner);
+    stored.mesh.update_views();
+    stored.pass(30);
+
+    let name = |node| crate::support::member(node).name;
+    let (next_name, third_name) = (name(next), name(third));
+    let log = stored.decisions(owner);
+    for line in [
+        "ring: its size is now 2; this node is out".into(),
+        format!("queue \"jobs\": begins to hand off {TASKS} tasks to {next_name}"),
+        format!("the hand-off to {next_name} waits for room on the disk of {third_name} [for 1 s]"),
+    ] {
+        assert!(log.contains(&line), "{line}\n{log}");
+    }
+    assert!(!log.contains("xxx"), "{log}");
+
+    stored.set_space(third, ROOM_BYTES, ROOM_BYTES);
+    stored.pass(30);
+    let log = stored.decisions(owner);
+    assert!(log.contains("has acked the whole hand-off"), "{log}");
+    assert!(log.contains("[no longer]"), "{log}");
+    let log = stored.decisions(next);
+    for line in [
+        "barrier: sends",
+        "values: claims",
+        "has merged the last piece",
+    ] {
+        assert!(log.contains(line), "{line}\n{log}");
+    }
+}
+
+#[test]
+fn single_messages_add_nothing_to_the_debug_log() {
+    let mut stored = Stored::new(3);
+    stored.send(1, &["$zmesh.publish", "first", "v", "x"]);
+    stored.send(2, &["$zmesh.work", "jobs", "100"]);
+    stored.pass(5);
+    stored.explain();
+    for id in (0..20).map(|it| it.to_string()) {
+        let answer = stored.send(1, &["$zmesh.push", &id, "jobs", "task"]);
+        assert_eq!(answer, [format!("$zmesh.pushed {id}")]);
+        stored.send(3, &["$zmesh.publish", &id, &format!("v{id}"), "x"]);
+    }
+    assert_eq!([1, 2, 3].map(|it| stored.decisions(it)), ["", "", ""]);
+}

@@ -49,6 +49,11 @@ impl Arrival {
         !self.unacked.is_empty()
     }
 
+    /// The sender of the oldest unacked piece, and the change for which its ack waits.
+    pub(super) fn first_unacked(&self) -> Option<(Instance, ChangeSeq)> {
+        self.unacked.front().map(|it| (it.from, it.change))
+    }
+
     /// The tasks in the pieces of hand-offs that this node has received, but not acked yet.
     pub(super) fn tasks(&self) -> impl Iterator<Item = TaskId> {
         self.unacked.iter().flat_map(|it| &it.tasks).copied()

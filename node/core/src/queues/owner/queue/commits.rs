@@ -113,6 +113,11 @@ impl Commits {
         self.unacked.len()
     }
 
+    /// The change for which the ack of the oldest unacked task waits.
+    pub(super) fn first_unacked(&self) -> Option<ChangeSeq> {
+        self.unacked.front().map(|it| it.change)
+    }
+
     /// The number of tasks that `node` has pushed to this queue and still stores itself, because it
     /// waits for this owner's ack.
     pub(super) fn held_by(&self, node: Instance) -> usize {

@@ -267,12 +267,17 @@ impl Feeds {
         (self.current.is_none() || self.is_complete()) && self.acked_change(context) >= change
     }
 
+    /// The sequence number up to which the replica has acked the queue's changes, or `MAX` without
+    /// a replica.
+    pub(super) fn replicated_change(&self) -> ChangeSeq {
+        self.current.as_ref().map_or(ChangeSeq::MAX, |it| it.acked)
+    }
+
     /// The sequence number up to which the queue's changes are both acked by the replica and synced
     /// to this node's disk. If there is no replica or no disk, only the other counts. With neither,
     /// the result is `MAX`.
     pub(in crate::queues::owner) fn acked_change(&self, context: &Context) -> ChangeSeq {
-        let acked = self.current.as_ref().map_or(ChangeSeq::MAX, |it| it.acked);
-        acked.min(context.synced())
+        self.replicated_change().min(context.synced())
     }
 }
 

@@ -8,6 +8,7 @@ use super::arrival::Arrival;
 use super::replicated::ReplicatedCopy;
 use super::transfer::Transfer;
 use crate::copies::Amount;
+use crate::decisions::Wait;
 use crate::mesh::Instance;
 use crate::queues::context::Context;
 use crate::queues::copy::{Reader, Store, Task};
@@ -57,6 +58,14 @@ impl Handoff {
     pub(super) fn transfer_to(&mut self, node: Instance) -> Option<&mut Transfer> {
         match &mut self.phase {
             Phase::Moving(transfer) if transfer.to() == node => Some(transfer),
+            _ => None,
+        }
+    }
+
+    /// What the hand-off waits for, if one is under way.
+    pub(super) fn wait(&self, context: &Context, copy: &ReplicatedCopy) -> Option<Wait> {
+        match &self.phase {
+            Phase::Moving(transfer) => transfer.wait(context, copy),
             _ => None,
         }
     }
@@ -120,12 +129,16 @@ impl Handoff {
                 return context.steps.defer(copy.name(), now);
             }
             self.phase = Phase::Acked(to);
+            context.decisions.note_queue(copy.name(), || {
+                let name = context.mesh.name_of(to);
+                format!("{name} has acked the whole hand-off")
+            });
         }
 
         let has_ids =
             matches!(self.phase, Phase::Acked(it) if it == to) && self.merges == copy.merges();
         if self.transfer_to(to).is_none() && !(has_ids && self.is_complete(copy)) {
-            self.stop(context);
+            self.stop(context, copy.name());
             if to != context.me && !arrival.may_be_behind(to, now) {
                 let reader = if has_ids {
                     Reader::of_tasks()
@@ -134,6 +147,11 @@ impl Handoff {
                 };
                 self.phase = Phase::Moving(Box::new(Transfer::new(to, reader, now)));
                 self.merges = copy.merges();
+                context.decisions.note_queue(copy.name(), || {
+                    let tasks = copy.store().len();
+                    let name = context.mesh.describe(to);
+                    format!("begins to hand off {tasks} tasks to {name}")
+                });
             }
         }
 
@@ -167,8 +185,12 @@ impl Handoff {
 
     /// Aborts the hand-off, if one is under way, and frees the room that its unacked pieces take in
     /// the send window.
-    pub(super) fn stop(&mut self, context: &mut Context) {
+    pub(super) fn stop(&mut self, context: &mut Context, queue: &[u8]) {
         if let Phase::Moving(mut transfer) = std::mem::take(&mut self.phase) {
+            context.decisions.note_queue(queue, || {
+                let name = context.mesh.describe(transfer.to());
+                format!("gives up the hand-off to {name}, and keeps its tasks")
+            });
             transfer.rewind(context);
             self.has_served = false;
         }

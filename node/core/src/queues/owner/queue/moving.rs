@@ -223,6 +223,17 @@ impl OwnedQueue {
     /// awaits an ack are sent ahead of the backfill, so that these acks are not delayed.
     fn begin_replica(&mut self, context: &mut Context, releases: &mut Releases) {
         self.copy.begin_replica(context, releases);
+        // An empty queue is left out, because the first task of each new queue gets here.
+        if self.store().len() > 0 {
+            context.decisions.note_queue(self.name(), || {
+                let tasks = self.store().len();
+                match self.feeds().replica().map(|it| context.mesh.describe(it)) {
+                    Some(name) => format!("begins a replica of {tasks} tasks at {name}"),
+                    None => format!("has no node for a replica of its {tasks} tasks"),
+                }
+            });
+        }
+
         self.fill_replica(context);
         self.copy
             .send_early(context, self.arrival.tasks(), Change::Merge);

@@ -7,6 +7,7 @@ use zmesh_partition::Partition;
 use super::pieces::{Pieces, Place};
 use super::replicated::ReplicatedCopy;
 use crate::copies::Amount;
+use crate::decisions::Wait;
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::{Context, Permit, Route};
@@ -128,21 +129,49 @@ impl Transfer {
         }
     }
 
-    /// Whether the next piece would take room on a nearly full disk, at the next owner or at the
-    /// replica to which that passes it on.
     fn would_fill_disk(&self, context: &Context, copy: &ReplicatedCopy) -> bool {
+        self.node_without_room(context, copy).is_some()
+    }
+
+    /// The node on whose nearly full disk the next piece would take room, if any: the next owner,
+    /// or the replica to which that passes it on.
+    fn node_without_room(&self, context: &Context, copy: &ReplicatedCopy) -> Option<Instance> {
         let mesh = &context.mesh;
         if !mesh.is_any_disk_short() || !self.has_sent_task && !self.pieces.has_read_due() {
-            return false;
+            return None;
         }
+
         let next = self.pieces.unread(copy.store()).next();
         let brings_new = |held: &Held| self.pieces.reader().brings_new(next, held);
+        if mesh.is_disk_short(self.to) && brings_new(&self.held) {
+            return Some(self.to);
+        }
+
         let has_copy = |node| copy.feeds().nodes().any(|it| it == node);
         let mut row = mesh.ring().owners(Partition::of_topic(copy.name()));
         let replica = row.find(|it| *it != self.to);
-        let is_replica_short = replica.is_some_and(|it| mesh.is_disk_short(it) && !has_copy(it));
-        mesh.is_disk_short(self.to) && brings_new(&self.held)
-            || is_replica_short && brings_new(&Held::default())
+        replica
+            .filter(|it| mesh.is_disk_short(*it) && !has_copy(*it) && brings_new(&Held::default()))
+    }
+
+    /// What keeps the hand-off from going on.
+    pub(super) fn wait(&self, context: &Context, copy: &ReplicatedCopy) -> Option<Wait> {
+        let mesh = &context.mesh;
+        let what = if self.is_acked() {
+            return None;
+        } else if context.outbox.is_handing_off(self.to) {
+            "room on the link".into()
+        } else if !self.unacked.is_empty() {
+            "an ack, which comes when that node's disk and its replica have the tasks".into()
+        } else if let Some(node) = self.node_without_room(context, copy) {
+            format!("room on the disk of {}", mesh.name_of(node))
+        } else {
+            "its turn, behind the unacked pieces of other queues".into()
+        };
+
+        let name = mesh.describe(self.to);
+        let text = format!("the hand-off to {name} waits for {what}");
+        Some(Wait::at(self.acked.items as u64, text))
     }
 
     /// Sends a few pieces beyond the window, because the next owner has run out of tasks.
@@ -297,6 +326,11 @@ impl Transfer {
         }
 
         if now >= self.progress_at + self.patience {
+            context.decisions.note_queue(copy.name(), || {
+                let pieces = self.unacked.len();
+                let name = context.mesh.describe(to);
+                format!("repeats {pieces} pieces of the hand-off that {name} has not acked")
+            });
             self.patience = MAX_HANDOFF_REPEAT_AFTER.min(2 * self.patience);
             self.rewind(context);
         }

@@ -1,0 +1,65 @@
+//! Describes merges of last values, and what their moves wait for, for the debug log.
+
+use std::collections::BTreeMap;
+
+use super::LastValues;
+use super::context::Context;
+use super::pieces::Whole;
+use crate::decisions::{Decisions, Wait};
+use crate::mesh::Instance;
+
+/// The copies that have arrived since the last tick, by sender and by this node's role. One join
+/// moves thousands of partitions, so the log has their sums.
+#[derive(Debug, Default)]
+pub(super) struct Merges(BTreeMap<(Instance, &'static str), Merged>);
+
+#[derive(Debug, Default)]
+struct Merged {
+    partitions: usize,
+    topics: usize,
+}
+
+impl Merges {
+    pub(super) fn count(&mut self, context: &Context, whole: &Whole) {
+        if context.decisions.is_enabled() {
+            let role = if whole.is_replica { "replica" } else { "owner" };
+            let merged = self.0.entry((whole.from, role)).or_default();
+            merged.partitions += 1;
+            merged.topics += whole.contents.topics.len();
+        }
+    }
+
+    pub(super) fn report(&mut self, context: &mut Context) {
+        for ((from, role), Merged { partitions, topics }) in std::mem::take(&mut self.0) {
+            context.decisions.note(|| {
+                let name = context.mesh.name_of(from);
+                format!(
+                    "values: merges {topics} topics in {partitions} partitions from {name}, as \
+                     their {role}"
+                )
+            });
+        }
+    }
+}
+
+impl LastValues {
+    pub(crate) fn decisions_mut(&mut self) -> &mut Decisions {
+        &mut self.context.decisions
+    }
+
+    /// Adds the waits for answers to claims, for replicas, and for the owners of handed-off copies.
+    pub(crate) fn list_waits(&self, waits: &mut Vec<Wait>) {
+        let context = &self.context;
+        self.claims.list_waits(context, waits);
+        self.owner.replication().list_waits(context, waits);
+
+        for (owner, count) in self.offers.unconfirmed() {
+            let name = context.mesh.describe(owner);
+            let text = format!(
+                "values: the hand-off waits for {name} to confirm that its disk and its replica \
+                 have the copies"
+            );
+            waits.push(Wait::at(count, text));
+        }
+    }
+}
