@@ -46,7 +46,10 @@ impl Listening {
     ) -> io::Result<Self> {
         let mut bound = Err(io::ErrorKind::NotFound.into());
         for folder in folders() {
-            bound = bound.or_else(|_| bind(&folder, address));
+            bound = bind(&folder, address);
+            if bound.is_ok() {
+                break;
+            }
         }
 
         let (listener, listening) = bound?;

@@ -55,7 +55,8 @@ pub(super) struct Context {
     isolated_until: Duration,
     /// The helper that last got through to any member.
     last_helper: Option<NodeId>,
-    /// Each search for a helper adds to this time, which limits their rate.
+    /// The rate limiter of searches for a helper. Each search moves this time ahead, and none
+    /// begins while it is too far in the future.
     searched_until: Duration,
     /// Until when this node counts as overloaded, because its data thread has lagged.
     overloaded_until: Duration,

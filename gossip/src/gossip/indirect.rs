@@ -111,10 +111,19 @@ impl IndirectProbes {
         seq: u32,
         outcome: Outcome,
     ) {
-        let probe = self.waiting.get(&seq);
-        if probe.is_some_and(|probe| (Some(probe.target) == from) == (outcome == Outcome::Ack)) {
-            let probe = self.waiting.remove(&seq);
-            probe.inspect(|probe| probe.reply(context, outcome));
+        let Some(probe) = self.waiting.get(&seq) else {
+            return;
+        };
+
+        // Only the target can ack, and only another node at its address can refuse.
+        let is_from_target = from == Some(probe.target);
+        let is_valid = match outcome {
+            Outcome::Ack => is_from_target,
+            _ => !is_from_target,
+        };
+        if is_valid {
+            probe.reply(context, outcome);
+            self.waiting.remove(&seq);
         }
     }
 

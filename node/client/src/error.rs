@@ -65,9 +65,9 @@ const CODES: [(ErrorKind, &str); 11] = [
 
 impl ErrorKind {
     pub(crate) fn because(self, text: impl Into<String>) -> Error {
-        let code = CODES.iter().find(|it| it.0 == self);
+        let code = CODES.iter().find(|(kind, _)| *kind == self);
         Error {
-            code: code.map_or("error", |it| it.1).into(),
+            code: code.map_or("error", |(_, code)| *code).into(),
             text: text.into(),
             id: None,
         }

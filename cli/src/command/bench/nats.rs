@@ -39,14 +39,14 @@ pub(super) fn version(server: SocketAddr) -> Option<String> {
 /// A client that publishes.
 pub(super) struct Publisher {
     stream: BufWriter<TcpStream>,
-    looked: Instant,
+    pings_checked_at: Instant,
 }
 
 impl Publisher {
     pub(super) fn connect(server: SocketAddr) -> Result<Self> {
         Ok(Self {
             stream: BufWriter::with_capacity(BUFFER_BYTES, connect(server)?),
-            looked: Instant::now(),
+            pings_checked_at: Instant::now(),
         })
     }
 
@@ -69,8 +69,8 @@ impl Publisher {
     }
 
     pub(super) fn flush(&mut self) -> Result<()> {
-        if self.looked.elapsed() > LOOK_FOR_PINGS {
-            self.looked = Instant::now();
+        if self.pings_checked_at.elapsed() > LOOK_FOR_PINGS {
+            self.pings_checked_at = Instant::now();
             self.answer_pings()?;
         }
         self.stream.flush()
@@ -107,8 +107,8 @@ impl Subscriber {
     pub(super) fn connect(server: SocketAddr, topic: &str) -> Result<Self> {
         let mut stream = connect(server)?;
         stream.write_all(format!("SUB {topic} 1\r\nSUB {topic}.> 2\r\n").as_bytes())?;
-        let patience = Duration::from_millis(RECEIVE_TIMEOUT_MS.unsigned_abs().into());
-        stream.set_read_timeout(Some(patience))?;
+        let timeout = Duration::from_millis(RECEIVE_TIMEOUT_MS.unsigned_abs().into());
+        stream.set_read_timeout(Some(timeout))?;
         Ok(Self {
             stream,
             buffer: vec![0; 4 * BUFFER_BYTES],
@@ -176,8 +176,8 @@ impl Subscriber {
             return came;
         }
         let before = self.stream.read_timeout()?;
-        let patience = Duration::from_millis(milliseconds.into());
-        self.stream.set_read_timeout(Some(patience))?;
+        let timeout = Duration::from_millis(milliseconds.into());
+        self.stream.set_read_timeout(Some(timeout))?;
         let came = self.read();
         self.stream.set_read_timeout(before)?;
         came

@@ -233,7 +233,7 @@ impl Store {
                 number: header.first + index,
                 stamp: stamp.saturating_add(index),
                 may_be_seen,
-                hidden: self.index.room_to_hide(may_have_resends),
+                hidden: self.index.most_overwritten(may_have_resends),
                 clock: clock(now),
                 age: age.unwrap_or_default(),
             };
@@ -377,7 +377,7 @@ impl PartitionCopy {
         };
 
         let name = names::name_of(&span, &message);
-        let hidden = index.room_to_hide(keys.are_held());
+        let hidden = index.most_overwritten(keys.are_held());
         let topic = self.topics.get(name).filter(|_| hidden == 0);
         let is_deletion = names::deletes(&span, &message);
         let keep = keep_of(rules, name);

@@ -390,7 +390,7 @@ impl NamedClient {
                     // deliveries are incomplete.
                     context.snapshots.doubt(self.client);
                 }
-                crossed.extend(progress.crossed(*stream, *position));
+                crossed.extend(progress.reordered_partition(*stream, *position));
                 if !is_former || stream.1 != StreamId::MARKS {
                     progress.received.learn(*stream, *position);
                 }

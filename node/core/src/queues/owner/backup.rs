@@ -28,9 +28,8 @@ impl QueueOwner {
     /// Whether each queue that has tasks here belongs to this node, and has no bulk work pending,
     /// such as sorting after a merge.
     pub(in crate::queues) fn is_settled(&self, context: &Context) -> bool {
-        let mut queues = self.queues.all().iter();
-        queues.all(|(name, owned)| {
-            owned.store().len() == 0 || context.owns(name) && !owned.has_chores(context)
+        self.queues.all().iter().all(|(name, owned)| {
+            owned.store().len() == 0 || (context.owns(name) && !owned.has_chores(context))
         })
     }
 
@@ -43,14 +42,15 @@ impl QueueOwner {
         page: &mut Rows,
         now: Time,
     ) -> Option<Cursor> {
+        let (last_queue, last_position) = after;
         let clocks = page.header.clocks;
         let queues = self
             .queues
             .all()
-            .range::<Bytes, _>((Included(&after.0), Unbounded));
+            .range::<Bytes, _>((Included(last_queue), Unbounded));
         for (name, owned) in queues {
-            let start = if *name == after.0 {
-                Order::from_key(after.1)
+            let start = if name == last_queue {
+                Order::from_key(*last_position)
             } else {
                 Order::START
             };
@@ -102,7 +102,7 @@ impl QueueOwner {
             let is_finished = |id| copy.is_some_and(|it| it.finished.contains(id));
             // If finished tasks are to run `again`, such a task needs an id that is not finished.
             // Derive it from the old id, so that a repeated restore finds the task and does not add
-            // it twice.
+            // it twice. The first candidate is the old id itself, because the two hashes cancel.
             let mut ids = (0..MAX_REPEATS).map(|times| TaskId {
                 origin: origin ^ mix(times) ^ mix(0),
                 number,
@@ -116,25 +116,22 @@ impl QueueOwner {
                 is_due: false,
             };
 
-            let is_refused = !has_slot || !is_dead && capacity.is_full_with(open);
-            let count = match copy.is_some_and(|it| it.store.contains(id)) {
-                true => &mut restored.tasks.present,
-                false if is_finished(id) => &mut restored.tasks.finished,
-                false if is_refused => &mut restored.tasks.refused,
-                false => {
-                    if !is_dead {
-                        open = open
-                            + Amount {
-                                items: 1,
-                                bytes: cost,
-                            };
-                        capacity.take(cost);
-                    }
-                    new.push(((id.origin, number), row));
-                    &mut restored.tasks.added
+            let lacks_room = !is_dead && capacity.is_full_with(open);
+            if copy.is_some_and(|it| it.store.contains(id)) {
+                restored.tasks.present += 1;
+            } else if is_finished(id) {
+                restored.tasks.finished += 1;
+            } else if !has_slot || lacks_room {
+                restored.tasks.refused += 1;
+            } else {
+                if !is_dead {
+                    open.items += 1;
+                    open.bytes += cost;
+                    capacity.take(cost);
                 }
-            };
-            *count += 1;
+                new.push(((id.origin, number), row));
+                restored.tasks.added += 1;
+            }
         }
 
         if !new.is_empty() {
@@ -142,8 +139,11 @@ impl QueueOwner {
                 self.groups.keep(Time::MAX, context.now);
             }
             // The pause keeps its version, so a later command of an operator still wins.
-            let pause = stored.pause().map(|it| finished_ids(it.clone(), clocks));
-            let mut pieces = Vec::from_iter(pause.map(|it| Piece::of_finished(vec![it])));
+            let mut pieces = Vec::new();
+            if let Some(pause) = stored.pause() {
+                let ids = finished_ids(pause.clone(), clocks);
+                pieces.push(Piece::of_finished(vec![ids]));
+            }
             pieces.extend(task_pieces(new, clocks));
             self.append(context, queue, pieces);
         }

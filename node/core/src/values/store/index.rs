@@ -74,6 +74,8 @@ impl Index {
             Some(topic) => topic,
             None => topics.add(name),
         };
+
+        // The index needs the differences, so measure the topic before the change.
         let was_void = topic.is_void();
         let messages = topic.messages();
         let cost = topic.cost();
@@ -81,6 +83,8 @@ impl Index {
         let hidden = topic.hidden_cost();
         let fingerprint = topic.fingerprint;
         let result = change(topic);
+
+        // Followers and the disk must learn of the change.
         if topic.fingerprint != fingerprint {
             self.news.note(partition, name);
         }
@@ -89,6 +93,9 @@ impl Index {
         }
         self.note_hidden(topic, hidden);
         self.messages = self.messages + topic.messages() - messages;
+
+        // Sorting a busy topic anew for each message would be slow. So it moves in the lists for
+        // eviction only if it belongs in other lists now, or its place is out of date.
         let was_live = messages > 0;
         let is_live = topic.messages() > 0;
         let is_moved = was_void
@@ -134,8 +141,12 @@ impl Index {
 
     /// How many overwritten messages a topic may retain, so that a merge can restore them. Returns
     /// 0 if `is_needed` is false, or if such messages of all topics have reached [`HIDDEN_BYTES`].
-    pub(super) fn room_to_hide(&self, is_needed: bool) -> usize {
-        usize::from(is_needed && self.hidden_bytes < HIDDEN_BYTES) * MOST_HIDDEN
+    pub(super) fn most_overwritten(&self, is_needed: bool) -> usize {
+        if is_needed && self.hidden_bytes < HIDDEN_BYTES {
+            MOST_HIDDEN
+        } else {
+            0
+        }
     }
 
     /// Notes that the highest stored sequence number of an origin has changed in `partition`, so

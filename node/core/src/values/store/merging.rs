@@ -209,7 +209,7 @@ impl Store {
         let keep_for = rule.and_then(|it| it.keep_for);
         let length = Length {
             keep: keep_in(rule),
-            hidden: self.index.room_to_hide(self.keys.are_held()),
+            hidden: self.index.most_overwritten(self.keys.are_held()),
         };
         let is_new = self
             .index

@@ -65,12 +65,14 @@ impl Sealer {
         std::mem::take(&mut self.outgoing_plain)
     }
 
-    /// Encrypts enough frames for one write. `waits` is the total size of the waiting frames.
-    pub(super) fn seal(&mut self, waits: usize) {
+    /// Encrypts enough frames for one write. `waiting_bytes` is the total size of the waiting frames.
+    pub(super) fn seal(&mut self, waiting_bytes: usize) {
         let plain = &mut self.plain;
         let first = plain.front().and_then(|first| frame_at(first, 0));
         let first = first.map_or(0, |frame| frame.length as usize);
-        let expected = (2 * waits).min(WRITE_BYTES + WRITE_BYTES / 8);
+        // Reserve generously, so that the buffer rarely grows: encryption adds a fixed overhead to
+        // each frame, and the last frame of a write can exceed its limit.
+        let expected = (2 * waiting_bytes).min(WRITE_BYTES + WRITE_BYTES / 8);
         self.outgoing
             .reserve(expected.max(first) + 2 * OVERHEAD_BYTES);
 

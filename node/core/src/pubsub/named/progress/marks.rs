@@ -11,8 +11,8 @@ use crate::wire::{MessageSeq, PartitionId, StreamId, StreamKind};
 /// last values that the delivering node has dropped.
 const BEHIND: OriginStream = (Instance(0), StreamId::MARKS);
 
-/// The id of a number that a named client's nodes share: the term number of the latest tenure whose
-/// node has announced that it is about to stop.
+/// The id of a number that a named client's nodes share. When the delivering node is about to stop,
+/// it sets this to the number of its tenure, which is its right to deliver to the client.
 const LEAVING: OriginStream = (Instance(1), StreamId::MARKS);
 
 /// For each partition, a named client's nodes share a counter of late deliveries of last values.
@@ -94,7 +94,9 @@ impl Progress {
     /// client lacks some. Returns whether this duty is new to this node.
     pub(crate) fn take_over_missed(&mut self) -> bool {
         let is_reported = means_behind(self.marked(BEHIND));
-        !std::mem::replace(&mut self.is_behind, is_reported) && is_reported
+        let is_new = is_reported && !self.is_behind;
+        self.is_behind = is_reported;
+        is_new
     }
 
     /// Sets whether another node has the right to deliver to the client.
@@ -144,10 +146,15 @@ impl Progress {
     /// Checks another node's report of what the client has received. If an older value from that
     /// node may have arrived after a newer one from this node, returns the value's partition, whose
     /// current values the client must get again.
-    pub(crate) fn crossed(&self, stream: OriginStream, position: Position) -> Option<PartitionId> {
-        let partition = match stream.1.kind() {
+    pub(crate) fn reordered_partition(
+        &self,
+        stream: OriginStream,
+        position: Position,
+    ) -> Option<PartitionId> {
+        let (origin, id) = stream;
+        let partition = match id.kind() {
             StreamKind::Marks => {
-                let number = stream.0.0.checked_sub(FIRST_LATE)?;
+                let number = origin.0.checked_sub(FIRST_LATE)?;
                 u16::try_from(number).ok().map(PartitionId::new)
             }
             StreamKind::Values(it) => self.written.contains(it).then_some(it),
