@@ -54,9 +54,10 @@ impl FromStr for Address {
             Some(Scheme::Http) => 80,
             None => DEFAULT_PORT,
         };
-        let with_port = match is_plain_ipv6(bare) {
-            true => format!("[{bare}]:{port}"),
-            false => format!("{bare}:{port}"),
+        let with_port = if is_plain_ipv6(bare) {
+            format!("[{bare}]:{port}")
+        } else {
+            format!("{bare}:{port}")
         };
         // A number alone is meant as a port, but would pass for an IPv4 address.
         let is_host = !bare.bytes().all(|it| it.is_ascii_digit());
@@ -81,9 +82,10 @@ fn is_plain_ipv6(text: &str) -> bool {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
         }
     }
 }

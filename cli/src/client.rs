@@ -135,7 +135,9 @@ pub(crate) fn reason(error: Error) -> anyhow::Error {
 }
 
 pub(crate) fn refusal(error: Error) -> anyhow::Error {
-    let id = error.id().filter(|it| !it.is_empty());
-    let id = id.map_or(String::new(), |it| format!(": {it}"));
+    let id = error
+        .id()
+        .filter(|it| !it.is_empty())
+        .map_or(String::new(), |it| format!(": {it}"));
     anyhow!("the node refuses: {}{id}", printable(&error.to_string()))
 }

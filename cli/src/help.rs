@@ -51,8 +51,10 @@ fn about(program: &Command, name: &str) -> Option<String> {
         return Some("Print this list, or the help of a command".into());
     }
     let command = program.find_subcommand(name)?;
-    let aliases = command.get_visible_aliases();
-    let aliases: String = aliases.map(|it| format!(" [alias: {it}]")).collect();
+    let aliases: String = command
+        .get_visible_aliases()
+        .map(|it| format!(" [alias: {it}]"))
+        .collect();
     Some(format!("{}{aliases}", command.get_about()?))
 }
 

@@ -119,8 +119,11 @@ pub(crate) fn transfer(
 
 /// Whether a node answers at once, and is neither joining nor leaving.
 pub(crate) fn is_ready(node: &Address) -> bool {
-    let request = agent().get(format!("{}/readyz", tls::origin(node)));
-    let request = request.config().timeout_global(Some(READY_TIMEOUT)).build();
+    let request = agent()
+        .get(format!("{}/readyz", tls::origin(node)))
+        .config()
+        .timeout_global(Some(READY_TIMEOUT))
+        .build();
     request.call().is_ok_and(|it| it.status().is_success())
 }
 
@@ -195,8 +198,8 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
         .body_mut()
         .with_config()
         .limit(MAX_ANSWER_BYTES)
-        .read_to_string();
-    let body = body.with_context(|| format!("the answer of {node} broke off: try again"))?;
+        .read_to_string()
+        .with_context(|| format!("the answer of {node} broke off: try again"))?;
     let refusal = || format!("{node} refuses: {}", printable(&first_line(&body)));
     match status.as_u16() {
         200 => Ok(Answer::Yes(body)),

@@ -94,9 +94,10 @@ fn run(command: clap::Command) -> std::process::ExitCode {
 /// files write `${ZMESH_KEY:-}`.
 fn without_empty(arg: Arg) -> Arg {
     let value = arg.get_env().and_then(std::env::var_os);
-    match value.is_some_and(|it| it.is_empty()) {
-        true => arg.env(None::<&str>),
-        false => arg,
+    if value.is_some_and(|it| it.is_empty()) {
+        arg.env(None::<&str>)
+    } else {
+        arg
     }
 }
 

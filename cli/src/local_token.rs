@@ -89,17 +89,19 @@ impl LocalToken {
 
 /// The password of a node that listens on this address of the loopback interface.
 pub(crate) fn read(node: SocketAddr) -> Option<String> {
-    let folders = folders().into_iter().chain([SERVICE_FOLDER.into()]);
-    folders
+    folders()
+        .into_iter()
+        .chain([SERVICE_FOLDER.into()])
         .into_iter()
         .find_map(|folder| read_in(&folder, node))
 }
 
 /// The folders for the files. The first usable one is used.
 pub(crate) fn folders() -> Vec<PathBuf> {
-    let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-    let runtime = runtime.filter(|it| it.is_absolute());
-    let runtime = runtime.map(|it| it.join("zmesh"));
+    let runtime = std::env::var_os("XDG_RUNTIME_DIR")
+        .map(PathBuf::from)
+        .filter(|it| it.is_absolute())
+        .map(|it| it.join("zmesh"));
     let user = private::user();
     let temporary = user.map(|user| std::env::temp_dir().join(format!("zmesh-{user}")));
     runtime.into_iter().chain(temporary).collect()
@@ -113,8 +115,7 @@ fn write(folder: &Path, address: SocketAddr, token: &str) -> io::Result<Written>
     let unfinished = folder.join(format!("{UNFINISHED}{name}"));
     let path = folder.join(name);
     let mut file = private::create(&unfinished)?;
-    let done = file.write_all(token.as_bytes());
-    let done = done.and_then(|()| file.lock());
+    let done = file.write_all(token.as_bytes()).and_then(|()| file.lock());
     let done = done.and_then(|()| fs::rename(&unfinished, &path));
     if done.is_err() {
         let _ = fs::remove_file(&unfinished);
@@ -138,26 +139,33 @@ fn read_in(folder: &Path, node: SocketAddr) -> Option<String> {
         Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
         node.is_ipv4().then_some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
     ];
-    let ips = everywhere.into_iter().flatten().chain([node.ip()]);
-    let addresses = ips.map(|ip| SocketAddr::new(ip, node.port()));
-    let mut files = addresses.flat_map(|address| paths(folder, &format!("{address}-")));
-    files.find_map(|path| {
-        let file = private::open(&path).ok().filter(is_locked)?;
-        let mut token = String::new();
-        file.take(MAX_BYTES).read_to_string(&mut token).ok()?;
-        Some(token)
-    })
+    everywhere
+        .into_iter()
+        .flatten()
+        .chain([node.ip()])
+        .map(|ip| SocketAddr::new(ip, node.port()))
+        .flat_map(|address| paths(folder, &format!("{address}-")))
+        .find_map(|path| {
+            let file = private::open(&path).ok().filter(is_locked)?;
+            let mut token = String::new();
+            file.take(MAX_BYTES).read_to_string(&mut token).ok()?;
+            Some(token)
+        })
 }
 
 /// The finished files whose names have this prefix.
 fn paths(folder: &Path, start: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let wanted = entries.filter(|entry| {
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        name.starts_with(start) && !name.starts_with(UNFINISHED)
-    });
-    wanted.map(|entry| entry.path()).collect()
+    fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|entry| {
+            let name = entry.file_name();
+            let name = name.to_string_lossy();
+            name.starts_with(start) && !name.starts_with(UNFINISHED)
+        })
+        .map(|entry| entry.path())
+        .collect()
 }
 
 /// Whether the node that wrote the file is still running.

@@ -39,9 +39,10 @@ impl Filter {
 
 /// Logs a warning, or prints it if this process has no log.
 pub(crate) fn warn(text: &str) {
-    match IS_STARTED.load(SeqCst) {
-        true => tracing::warn!("{text}"),
-        false => stderr::print(text),
+    if IS_STARTED.load(SeqCst) {
+        tracing::warn!("{text}")
+    } else {
+        stderr::print(text)
     }
 }
 

@@ -139,7 +139,9 @@ impl Table {
     pub(crate) fn remove_column(&mut self, heading: &str) {
         if let Some(index) = self.columns.iter().position(|it| it.0 == heading) {
             self.columns.remove(index);
-            self.rows.iter_mut().for_each(|it| drop(it.remove(index)));
+            for row in &mut self.rows {
+                drop(row.remove(index));
+            }
         }
     }
 }

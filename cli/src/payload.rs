@@ -11,7 +11,7 @@ const MAX_FILE_BYTES: u64 = 1 << 30;
 
 /// A frame for each argument, and then one with the bytes of the file. `-` stands for stdin.
 pub(crate) fn frames(arguments: &[String], file: Option<&Path>) -> Result<Vec<Vec<u8>>> {
-    let mut frames = Vec::from_iter(arguments.iter().map(|it| it.as_bytes().to_vec()));
+    let mut frames: Vec<_> = arguments.iter().map(|it| it.as_bytes().to_vec()).collect();
     if let Some(path) = file {
         let bytes = read(path).with_context(|| format!("cannot read {}", path.display()))?;
         ensure!(
@@ -25,9 +25,10 @@ pub(crate) fn frames(arguments: &[String], file: Option<&Path>) -> Result<Vec<Ve
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let input: Box<dyn Read> = match path == Path::new("-") {
-        true => Box::new(io::stdin()),
-        false => Box::new(File::open(path)?),
+    let input: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path)?)
     };
     let mut bytes = Vec::new();
     input.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;

@@ -11,9 +11,10 @@ mod unix {
 
     fn check(metadata: &Metadata) -> io::Result<()> {
         let is_private = metadata.uid() == geteuid().as_raw() && metadata.mode() & 0o077 == 0;
-        match is_private {
-            true => Ok(()),
-            false => Err(io::ErrorKind::PermissionDenied.into()),
+        if is_private {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::PermissionDenied.into())
         }
     }
 
@@ -25,9 +26,10 @@ mod unix {
     /// Fails unless this is a private folder and not a symbolic link.
     pub(crate) fn check_folder(path: &Path) -> io::Result<()> {
         let metadata = fs::symlink_metadata(path)?;
-        match metadata.is_dir() {
-            true => check(&metadata),
-            false => Err(io::ErrorKind::NotADirectory.into()),
+        if metadata.is_dir() {
+            check(&metadata)
+        } else {
+            Err(io::ErrorKind::NotADirectory.into())
         }
     }
 
@@ -54,9 +56,10 @@ mod unix {
         let file = File::open(path)?;
         let opened = file.metadata()?;
         // A link may have replaced the file after the check.
-        match (opened.dev(), opened.ino()) == (named.dev(), named.ino()) {
-            true => check(&opened).map(|()| file),
-            false => Err(io::ErrorKind::PermissionDenied.into()),
+        if (opened.dev(), opened.ino()) == (named.dev(), named.ino()) {
+            check(&opened).map(|()| file)
+        } else {
+            Err(io::ErrorKind::PermissionDenied.into())
         }
     }
 }

@@ -126,15 +126,20 @@ impl Reloader {
 
 /// Describes the changes. The error lists changes that need a restart.
 fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
-    let changed = SETTINGS.iter().filter_map(|setting| {
-        let [before, now] = [old, new].map(|settings| print::value(setting, settings));
-        let change = || format!("{} {} -> {}", setting.name, cut(&before), cut(&now));
-        (before != now).then(|| (setting.name, change()))
-    });
-    let (free, fixed): (Vec<_>, Vec<_>) = changed.partition(|(name, _)| RELOADED.contains(name));
+    let (free, fixed): (Vec<_>, Vec<_>) = SETTINGS
+        .iter()
+        .filter_map(|setting| {
+            let [before, now] = [old, new].map(|settings| print::value(setting, settings));
+            let change = || format!("{} {} -> {}", setting.name, cut(&before), cut(&now));
+            (before != now).then(|| (setting.name, change()))
+        })
+        .partition(|(name, _)| RELOADED.contains(name));
     let list = |changes: Vec<(&str, String)>| {
-        let changes = changes.into_iter().map(|(_, change)| change);
-        changes.collect::<Vec<String>>().join(", ")
+        changes
+            .into_iter()
+            .map(|(_, change)| change)
+            .collect::<Vec<String>>()
+            .join(", ")
     };
     let have_files_changed = old.node.security != new.node.security
         || old.node.endpoints != new.node.endpoints

@@ -72,9 +72,10 @@ impl State {
         let Self::Ready(status) = self else {
             return None;
         };
-        let refused = match accepted {
-            true => "",
-            false => ". The last reload was refused: see the log",
+        let refused = if accepted {
+            ""
+        } else {
+            ". The last reload was refused: see the log"
         };
         Some(format!("READY=1\nSTATUS={status}{refused}"))
     }

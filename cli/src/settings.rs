@@ -262,9 +262,11 @@ impl Settings {
         if self.key_files.clients.is_some() {
             return;
         }
-        let given = given.iter().filter(|it| it.setting.name == endpoints::NAME);
-        let all = given.flat_map(|it| endpoints::read(&it.given).unwrap_or_default());
-        let all: Vec<EndpointSetting> = all.collect();
+        let all: Vec<EndpointSetting> = given
+            .iter()
+            .filter(|it| it.setting.name == endpoints::NAME)
+            .flat_map(|it| endpoints::read(&it.given).unwrap_or_default())
+            .collect();
         self.node.security.rules.retain(|rule| {
             let uses = |it: &EndpointSetting| it.endpoint.client.as_ref() == Some(&rule.name);
             rule.name == ANY_CLIENT || self.endpoints.iter().any(uses) || !all.iter().any(uses)
@@ -373,8 +375,9 @@ fn host_name(kernel: &Path) -> Result<String> {
     let name = match std::fs::read_to_string(kernel) {
         Ok(name) => name,
         Err(_) => {
-            let output = std::process::Command::new("hostname").output();
-            let output = output.context("cannot find the host name: give --name NAME")?;
+            let output = std::process::Command::new("hostname")
+                .output()
+                .context("cannot find the host name: give --name NAME")?;
             String::from_utf8_lossy(&output.stdout).into_owned()
         }
     };

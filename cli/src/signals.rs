@@ -60,8 +60,9 @@ impl Hangups {
     pub(crate) fn listen() -> Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
         let runtime = runtime()?;
-        let signal = runtime.block_on(async { signal(SignalKind::hangup()) });
-        let signal = signal.context("cannot listen for SIGHUP")?;
+        let signal = runtime
+            .block_on(async { signal(SignalKind::hangup()) })
+            .context("cannot listen for SIGHUP")?;
         Ok(Self { runtime, signal })
     }
 

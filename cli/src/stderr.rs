@@ -125,7 +125,9 @@ fn write(line: &[u8]) {
     match QUEUE.get() {
         Some(queue) if !IS_WRITER.get() => queue.push(line),
         // An error cannot be reported anywhere else.
-        _ => drop(write_now(line)),
+        _ => {
+            let _ = write_now(line);
+        }
     }
 }
 

@@ -40,7 +40,7 @@ impl Target {
 
     /// All nodes with commas between them, beginning with the one in use.
     pub(crate) fn list(&self) -> String {
-        let mut nodes = Vec::from_iter(self.nodes.iter().map(Address::to_string));
+        let mut nodes: Vec<_> = self.nodes.iter().map(Address::to_string).collect();
         nodes.rotate_left(self.index());
         nodes.join(",")
     }

@@ -64,9 +64,10 @@ pub(crate) fn connect<T>(
 
 /// The outcome of a worker that has got no further task, although it has waited for `count`.
 pub(crate) fn outcome_without_task(count: Option<u64>) -> Outcome {
-    match IS_STOPPED.load(Ordering::Relaxed) && count.is_none() {
-        true => Outcome::Done,
-        false => Outcome::Negative,
+    if IS_STOPPED.load(Ordering::Relaxed) && count.is_none() {
+        Outcome::Done
+    } else {
+        Outcome::Negative
     }
 }
 
@@ -111,7 +112,9 @@ pub(crate) fn run(
                 stderr::print(&format!("warning: the last ack may be lost: {error}"));
             }
         }
-        _ => drop(client::within(Some(LINGER), worker.close())),
+        _ => {
+            client::within(Some(LINGER), worker.close());
+        }
     }
     outcome
 }

@@ -219,7 +219,9 @@ impl Gossip {
         self.indirect.due(context);
         let mut deaths = suspicion::deaths(context);
         deaths.extend(self.unconfirmed.due(context.now));
-        deaths.into_iter().for_each(|death| self.learn(death));
+        for death in deaths {
+            self.learn(death);
+        }
 
         let context = &mut self.context;
         self.reconnects.due(context);
@@ -441,8 +443,11 @@ impl Gossip {
             self.next_housekeeping,
         ];
 
-        let all = deadlines.into_iter().chain(suspicions.map(|(at, _)| at));
-        all.min().unwrap_or(Duration::MAX)
+        deadlines
+            .into_iter()
+            .chain(suspicions.map(|(at, _)| at))
+            .min()
+            .unwrap_or(Duration::MAX)
     }
 
     fn housekeeping_due(&mut self) {
@@ -452,7 +457,9 @@ impl Gossip {
         }
         self.next_housekeeping = context.now + HOUSEKEEPING_INTERVAL;
         let gone = context.table.expire(context.now, &context.config);
-        gone.iter().for_each(|&id| context.rumors.remove(id));
+        for &id in gone.iter() {
+            context.rumors.remove(id);
+        }
         if !gone.is_empty() {
             context.members_changed();
         }

@@ -179,8 +179,11 @@ impl Table {
 
     /// The records of dead members that are no longer in the digests, with their ages.
     pub(crate) fn old_deaths(&self, now: Duration) -> impl Iterator<Item = Member> {
-        let dead = self.dead.iter().filter_map(|id| self.entries.get(id));
-        dead.filter(|it| !it.counted).map(move |it| it.aged(now))
+        self.dead
+            .iter()
+            .filter_map(|id| self.entries.get(id))
+            .filter(|it| !it.counted)
+            .map(move |it| it.aged(now))
     }
 
     /// Merges a record. Tombstones that have expired are not added again. Otherwise, members would
@@ -199,9 +202,10 @@ impl Table {
         let has_moved = entry.member.gossip != record.gossip;
         assert_eq!(entry.member.id, id, "an entry is stored under its id");
         if !entry.member.merge(record) {
-            return match entry.counted || entry.member.has_same_content(record) {
-                true => Merge::Nothing,
-                false => Merge::Outdated,
+            return if entry.counted || entry.member.has_same_content(record) {
+                Merge::Nothing
+            } else {
+                Merge::Outdated
             };
         }
 
@@ -277,11 +281,12 @@ impl Table {
     }
 
     fn drop_oldest_tombstone(&mut self, now: Duration) -> bool {
-        let tombstones = self
+        let Some(oldest) = self
             .entries
             .values()
-            .filter(|entry| entry.member.id != self.own && !entry.member.is_live());
-        let Some(oldest) = tombstones.max_by_key(|entry| entry.age(now)) else {
+            .filter(|entry| entry.member.id != self.own && !entry.member.is_live())
+            .max_by_key(|entry| entry.age(now))
+        else {
             return false;
         };
         self.remove(oldest.member.id);

@@ -137,7 +137,11 @@ impl Node {
             advertised_port: ports.map(|it| it[1]),
             seeds: config.seeds.clone(),
             join_timeout: config.join_timeout,
-            stored: Vec::from_iter(config.data_dir.iter().flat_map(|it| stored_members(it))),
+            stored: config
+                .data_dir
+                .iter()
+                .flat_map(|it| stored_members(it))
+                .collect(),
             zone: config.zone.clone(),
             weight: config.weight,
             client: client.clone(),

@@ -102,8 +102,11 @@ impl Table {
 
     /// The owner of a partition and its successors, as indices into [`Table::members`].
     pub fn owner_indices(&self, partition: Partition) -> impl Iterator<Item = usize> {
-        let row = self.rows.get(partition.index()).into_iter().flatten();
-        row.filter(|&&index| index != NO_MEMBER)
+        self.rows
+            .get(partition.index())
+            .into_iter()
+            .flatten()
+            .filter(|&&index| index != NO_MEMBER)
             .map(|&index| usize::from(index))
     }
 

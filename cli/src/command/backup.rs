@@ -123,13 +123,15 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<Outcome> {
     // It is gone if the backup is complete.
     let _ = std::fs::remove_file(&partial);
     let saved = saved.with_context(|| format!("{} is not written", path.display()))?;
-    output::print(&match args.ask.json {
-        true => serde_json::to_string(&saved)?,
-        false => saved.text(),
+    output::print(&if args.ask.json {
+        serde_json::to_string(&saved)?
+    } else {
+        saved.text()
     })?;
-    Ok(match saved.missing.is_empty() {
-        true => Outcome::Done,
-        false => Outcome::Negative,
+    Ok(if saved.missing.is_empty() {
+        Outcome::Done
+    } else {
+        Outcome::Negative
     })
 }
 
@@ -156,7 +158,7 @@ impl Saved {
         }
 
         if !self.missing.is_empty() {
-            let names = Vec::from_iter(self.missing.iter().cloned()).join(", ");
+            let names = self.missing.iter().cloned().collect::<Vec<_>>().join(", ");
             let names = printable(&names);
             text += &format!(
                 "\nIt may be incomplete. Run `zmesh check` to see what is wrong with {names}\n\
@@ -238,7 +240,7 @@ fn keep_if_larger(path: &Path, new: &DataFile) -> Result<Option<String>> {
         return Ok(None);
     }
 
-    let names = Vec::from_iter((0..=KEPT_BACKUPS).map(|age| kept_name(path, age)));
+    let names: Vec<_> = (0..=KEPT_BACKUPS).map(|age| kept_name(path, age)).collect();
     for pair in names.windows(2).rev().filter(|it| it[0].exists()) {
         std::fs::rename(&pair[0], &pair[1])
             .with_context(|| format!("cannot write {}", pair[1].display()))?;
@@ -259,7 +261,11 @@ fn kept_name(path: &Path, age: usize) -> PathBuf {
 
 /// The members whose data a backup may lack.
 fn missing_in(plan: &BackupPlan) -> BTreeSet<String> {
-    let mut missing = BTreeSet::from_iter(plan.nodes.iter().flat_map(|it| it.missing.clone()));
+    let mut missing: BTreeSet<_> = plan
+        .nodes
+        .iter()
+        .flat_map(|it| it.missing.clone())
+        .collect();
     missing.retain(|name| plan.nodes.iter().all(|it| it.name != *name));
     // The replicas have everything of one node, unless it had last copies.
     if missing.len() == 1 {
@@ -311,9 +317,10 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
     }
 
     drop(bar);
-    output::print(&match args.ask.json {
-        true => serde_json::to_string(&all)?,
-        false => summary(&all, args.again),
+    output::print(&if args.ask.json {
+        serde_json::to_string(&all)?
+    } else {
+        summary(&all, args.again)
     })?;
     Ok(match all.tasks.refused + all.topics.refused {
         0 => Outcome::Done,

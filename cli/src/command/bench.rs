@@ -195,12 +195,13 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
         "compare measures direct connections anyway: leave --direct out"
     );
 
-    let (_started, paths) = match args.direct {
-        true => Default::default(),
-        false => args.paths()?,
+    let (_started, paths) = if args.direct {
+        Default::default()
+    } else {
+        args.paths()?
     };
     let direct = (args.direct || args.mode == Mode::Compare).then_some(Path::Direct);
-    let plans = Vec::from_iter(direct.into_iter().chain(paths).map(plan));
+    let plans: Vec<_> = direct.into_iter().chain(paths).map(plan).collect();
     limits::check(&plans)?;
     for route in plans.iter().filter_map(route::describe) {
         stderr::print(&format!("route: {route}"));
@@ -232,9 +233,10 @@ impl BenchArgs {
             size: self.size as usize,
             publishers: self.publishers.into(),
             subscribers: self.subscribers.into(),
-            topics: match self.topic_per_subscriber {
-                true => plan::disjoint_topics(&self.topic, self.subscribers.into()),
-                false => plan::topics(&self.topic, self.topics.into()),
+            topics: if self.topic_per_subscriber {
+                plan::disjoint_topics(&self.topic, self.subscribers.into())
+            } else {
+                plan::topics(&self.topic, self.topics.into())
             },
             topic_per_subscriber: self.topic_per_subscriber,
             timeout: self.timeout,
@@ -250,9 +252,10 @@ impl BenchArgs {
 
     /// The paths through servers. That of the mesh is the first.
     fn paths(&self) -> Result<(Started, Vec<Path>)> {
-        let (started, mut paths) = match self.start {
-            true => Started::all(self.layout())?,
-            false => (Started::default(), vec![self.mesh()?]),
+        let (started, mut paths) = if self.start {
+            Started::all(self.layout())?
+        } else {
+            (Started::default(), vec![self.mesh()?])
         };
         if self.rust
             && let Path::Mesh { from, to } = paths[0].clone()

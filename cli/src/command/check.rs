@@ -129,8 +129,11 @@ fn look(mut snapshot: impl FnMut() -> Result<Mesh, Box<Finding>>, wait: impl Fn(
 }
 
 fn answering(mesh: &Mesh) -> BTreeSet<&str> {
-    let nodes = mesh.nodes.iter().filter(|it| it.error.is_none());
-    nodes.map(|it| it.name.as_str()).collect()
+    mesh.nodes
+        .iter()
+        .filter(|it| it.error.is_none())
+        .map(|it| it.name.as_str())
+        .collect()
 }
 
 /// Reports an error that prevents the check.
@@ -193,9 +196,10 @@ fn snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
         Err(error) => {
             // If a program answers there, it is not a zmesh node of this version. Otherwise the
             // node is down.
-            let level = match !error.is::<http::Hung>() && node.is_there() {
-                true => Level::Unknown,
-                false => Level::Critical,
+            let level = if !error.is::<http::Hung>() && node.is_there() {
+                Level::Unknown
+            } else {
+                Level::Critical
             };
             return Err(unanswered(node, level, format!("{error:#}")));
         }

@@ -69,9 +69,10 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
         }
     }
 
-    output::print(&match args.ask.json {
-        true => serde_json::to_string(&all)?,
-        false => format!("deleted the values of {}", counted(all.topics, "topic")),
+    output::print(&if args.ask.json {
+        serde_json::to_string(&all)?
+    } else {
+        format!("deleted the values of {}", counted(all.topics, "topic"))
     })?;
     Ok(missing.report())
 }
@@ -110,7 +111,7 @@ fn question(prefix: &str, found: Option<&Values>) -> String {
     let over = if found.next.is_some() { "over " } else { "" };
     let count = counted(found.values.len() as u64, "topic");
     let first = found.values.iter().take(EXAMPLES_SHOWN);
-    let mut names = Vec::from_iter(first.map(|it| printable(&it.topic)));
+    let mut names: Vec<_> = first.map(|it| printable(&it.topic)).collect();
     names.extend((found.values.len() > EXAMPLES_SHOWN).then(|| "…".into()));
     format!(
         "Delete the last values of {over}{count} ({})?",

@@ -305,9 +305,10 @@ impl Mesh {
         let first = ready.first().map_or("", |ready| ready.client.as_str());
         let last = ready.last().map_or("", |ready| ready.client.as_str());
         let key = key_flag(args);
-        let publish = match args.demo {
-            true => "(made-up quotes of STOCK.… are published: see the console)".into(),
-            false => format!("{program} pub --node {first}{key} STOCK.AAPL 187.32"),
+        let publish = if args.demo {
+            "(made-up quotes of STOCK.… are published: see the console)".into()
+        } else {
+            format!("{program} pub --node {first}{key} STOCK.AAPL 187.32")
         };
         let ready = match ready.len() {
             1 => "1 node is".into(),

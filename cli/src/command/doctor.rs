@@ -79,9 +79,10 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
             "the keys are correct, and the node accepts this client",
             "To examine the mesh as well, use its secret key: --key FILE",
         );
-        output::print(&match args.ask.json {
-            true => json!({ "ok": true, "problems": [], "notes": [note] }).to_string(),
-            false => format!("{}. {}", note.text, note.remedy),
+        output::print(&if args.ask.json {
+            json!({ "ok": true, "problems": [], "notes": [note] }).to_string()
+        } else {
+            format!("{}. {}", note.text, note.remedy)
         })?;
         return Ok(Outcome::Done);
     }
@@ -108,9 +109,10 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
         text(&survey, &diagnosis)
     };
     output::print(&text)?;
-    Ok(match well {
-        true => Outcome::Done,
-        false => Outcome::Negative,
+    Ok(if well {
+        Outcome::Done
+    } else {
+        Outcome::Negative
     })
 }
 

@@ -71,9 +71,10 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
 
     let nothing_lost =
         report.state == "drained" && report.topics == 0 && report.dropped_messages.is_empty();
-    Ok(match nothing_lost {
-        true => Outcome::Done,
-        false => Outcome::Negative,
+    Ok(if nothing_lost {
+        Outcome::Done
+    } else {
+        Outcome::Negative
     })
 }
 
@@ -128,13 +129,14 @@ fn summary(report: &Drain) -> String {
         .dropped_messages
         .values()
         .fold(0u64, |sum, count| sum.saturating_add(*count));
-    let dropped = match reasons.is_empty() {
-        true => "0 messages dropped".into(),
-        false => format!(
+    let dropped = if reasons.is_empty() {
+        "0 messages dropped".into()
+    } else {
+        format!(
             "{} dropped ({})",
             counted(sum, "message"),
             reasons.join(", ")
-        ),
+        )
     };
     if report.state == "drained" && report.topics > 0 {
         let topics = counted(report.topics, "topic");
@@ -204,8 +206,9 @@ fn left(report: &Drain) -> String {
         ("not done", report.undone),
         ("not acknowledged", report.unacked),
     ];
-    let parts = parts.into_iter().filter(|(_, it)| it.messages > 0);
     let mut parts: Vec<String> = parts
+        .into_iter()
+        .filter(|(_, it)| it.messages > 0)
         .map(|(what, it)| format!("{} {what}", amount(it)))
         .collect();
     let counts = [

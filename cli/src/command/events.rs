@@ -60,9 +60,10 @@ pub(crate) fn run(args: &EventsArgs) -> Result<Outcome> {
         if !topic.starts_with(TOPIC.as_bytes()) {
             continue;
         }
-        let line = match args.json {
-            true => json_line(body),
-            false => line(topic, body),
+        let line = if args.json {
+            json_line(body)
+        } else {
+            line(topic, body)
         };
         output.line(&line)?;
         output.flush()?;
@@ -75,9 +76,10 @@ pub(crate) fn run(args: &EventsArgs) -> Result<Outcome> {
 /// A message to show that the command works, because an idle mesh has no events.
 fn waiting(args: &EventsArgs) -> String {
     let node = args.target.node();
-    match args.mesh {
-        true => format!("waiting for events of all members, found at {node}; Ctrl-C ends"),
-        false => format!("waiting for events of {node}; Ctrl-C ends"),
+    if args.mesh {
+        format!("waiting for events of all members, found at {node}; Ctrl-C ends")
+    } else {
+        format!("waiting for events of {node}; Ctrl-C ends")
     }
 }
 
@@ -86,19 +88,21 @@ fn topics(prefixes: &[String]) -> Vec<String> {
     if prefixes.is_empty() {
         return vec![TOPIC.into()];
     }
-    let bare = prefixes
+    prefixes
         .iter()
-        .map(|prefix| prefix.strip_prefix(TOPIC).unwrap_or(prefix));
-    bare.map(|prefix| format!("{TOPIC}{prefix}")).collect()
+        .map(|prefix| prefix.strip_prefix(TOPIC).unwrap_or(prefix))
+        .map(|prefix| format!("{TOPIC}{prefix}"))
+        .collect()
 }
 
 /// The event as received, on one line and with control characters escaped.
 fn json_line(body: &[u8]) -> String {
     let mut line = String::with_capacity(body.len());
     for c in String::from_utf8_lossy(body).chars() {
-        match c.is_control() {
-            true => line.push_str(&format!("\\u{:04x}", u32::from(c))),
-            false => line.push(c),
+        if c.is_control() {
+            line.push_str(&format!("\\u{:04x}", u32::from(c)))
+        } else {
+            line.push(c)
         }
     }
     line

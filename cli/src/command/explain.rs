@@ -32,9 +32,10 @@ pub(crate) fn run(args: &ExplainArgs) -> Result<Outcome> {
 }
 
 fn text(report: &Explain) -> String {
-    let successors = match report.successors.is_empty() {
-        true => "none".into(),
-        false => report.successors.join(", "),
+    let successors = if report.successors.is_empty() {
+        "none".into()
+    } else {
+        report.successors.join(", ")
     };
     let mut rows = vec![
         ("topic", report.topic.clone()),
@@ -57,10 +58,10 @@ fn text(report: &Explain) -> String {
         rows.push(("note", note.into()));
     }
 
-    let rows = rows
+    let rows: Vec<String> = rows
         .iter()
-        .map(|(name, value)| format!("{name:<11} {}", printable(value)));
-    let rows: Vec<String> = rows.collect();
+        .map(|(name, value)| format!("{name:<11} {}", printable(value)))
+        .collect();
     format!("{}\n\n{}", rows.join("\n"), table(report))
 }
 
@@ -70,9 +71,10 @@ fn has_owner(report: &Explain) -> bool {
 }
 
 fn path(report: &Explain) -> &'static str {
-    match has_owner(report) {
-        false => "from each publisher's node directly to the subscribers' nodes",
-        true => "through its owner, for one order of all publishers",
+    if has_owner(report) {
+        "through its owner, for one order of all publishers"
+    } else {
+        "from each publisher's node directly to the subscribers' nodes"
     }
 }
 
@@ -92,7 +94,10 @@ fn wanted_by(report: &Explain) -> String {
         )
     });
 
-    let all = Vec::from_iter(subscribers.into_iter().chain(other_receivers(report)));
+    let all: Vec<_> = subscribers
+        .into_iter()
+        .chain(other_receivers(report))
+        .collect();
     match all.is_empty() {
         true if report.kept => "none: only its last values are stored".into(),
         true => "none: messages are accepted and discarded".into(),
@@ -118,8 +123,10 @@ fn table(report: &Explain) -> Table {
         ("NOTE", Left),
     ]);
     for node in &report.nodes {
-        let drop = node.last_drop.as_ref();
-        let drop = drop.map(|it| format!("{}, {} ago", it.reason, age(it.seconds_ago)));
+        let drop = node
+            .last_drop
+            .as_ref()
+            .map(|it| format!("{}, {} ago", it.reason, age(it.seconds_ago)));
         let prefixes = node.prefixes.iter().map(|it| format!("{it:?}"));
         table.row([
             node.name.clone(),

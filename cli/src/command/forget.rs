@@ -41,9 +41,10 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<Outcome> {
     };
 
     let Forgotten { name, silent, .. } = http::read(node, &body)?;
-    output::print(&match args.ask.json {
-        true => body,
-        false => format!("{} is forgotten", printable(&name)),
+    output::print(&if args.ask.json {
+        body
+    } else {
+        format!("{} is forgotten", printable(&name))
     })?;
     if silent.is_empty() {
         return Ok(Outcome::Done);

@@ -156,7 +156,12 @@ fn lines(values: &[Value], ages: &Ages) -> String {
         let age = age.map(|it| it.map_or("-".into(), output::age));
         for message in &value.messages {
             let frames = message.iter().map(|it| output::printable(it));
-            lines += &Vec::from_iter(age.iter().cloned().chain(frames)).join("\t");
+            lines += &age
+                .iter()
+                .cloned()
+                .chain(frames)
+                .collect::<Vec<_>>()
+                .join("\t");
             lines.push('\n');
         }
     }

@@ -195,9 +195,10 @@ fn is_url(text: &str) -> bool {
 
 /// Leaves a URL to [`run`], because clap would repeat its password in an error.
 fn host_or_url(text: &str) -> Result<String, String> {
-    match is_url(text) {
-        true => Ok(text.into()),
-        false => host(text),
+    if is_url(text) {
+        Ok(text.into())
+    } else {
+        host(text)
     }
 }
 
@@ -211,11 +212,10 @@ fn host(text: &str) -> Result<String, String> {
     let is_name = text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.contains(|c: char| c.is_ascii_alphabetic())
         && text.chars().all(is_allowed);
-    match is_name || ip.is_some() {
-        true => Ok(text.into()),
-        false => {
-            Err("give a host name or an IP address, without a user, a port or brackets".into())
-        }
+    if is_name || ip.is_some() {
+        Ok(text.into())
+    } else {
+        Err("give a host name or an IP address, without a user, a port or brackets".into())
     }
 }
 
@@ -256,7 +256,7 @@ fn write_files(args: &InitArgs, out: &Path) -> Result<()> {
 /// The node keeps its default name and cluster, because the package may already have started it
 /// with these, and its data folder remembers them.
 fn settings(args: &InitArgs, host: &str) -> String {
-    let mut others = Vec::from_iter(args.hosts.iter().filter(|it| *it != host));
+    let mut others: Vec<_> = args.hosts.iter().filter(|it| *it != host).collect();
     // The hosts with the data come first, because they are the least likely to be replaced.
     others.sort_by_key(|it| !args.stores_data(it));
     let port = args.port;
@@ -269,13 +269,15 @@ fn settings(args: &InitArgs, host: &str) -> String {
         PlainClients::Loopback => "loopback",
     };
     let data_dir = Value::from(args.data_dir.as_str());
-    let min_copies = match args.hosts.len() >= HOSTS_FOR_TWO_COPIES {
-        true => "# A node that is alone acks no tasks and last values.\nmin-copies = 2\n",
-        false => "",
+    let min_copies = if args.hosts.len() >= HOSTS_FOR_TWO_COPIES {
+        "# A node that is alone acks no tasks and last values.\nmin-copies = 2\n"
+    } else {
+        ""
     };
-    let weight = match args.stores_data(host) {
-        true => "",
-        false => "# This node stores data only while too few other nodes can.\nweight = 0\n",
+    let weight = if args.stores_data(host) {
+        ""
+    } else {
+        "# This node stores data only while too few other nodes can.\nweight = 0\n"
     };
     format!(
         r#"# The zmesh node on {host}. `zmesh node --help` lists all settings.

@@ -118,9 +118,10 @@ impl clap::FromArgMatches for NodeArgs {
 /// part is not a rule, the value is one rule whose prefix or name contains the comma.
 fn rules(value: &str) -> Vec<String> {
     let parts: Vec<&str> = value.split(',').collect();
-    match parts[0].contains(['=', ':']) {
-        true => parts.iter().map(|part| part.trim().into()).collect(),
-        false => vec![value.into()],
+    if parts[0].contains(['=', ':']) {
+        parts.iter().map(|part| part.trim().into()).collect()
+    } else {
+        vec![value.into()]
     }
 }
 
@@ -209,12 +210,11 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     // The node logs the result.
     hangups.on_each(move || drop(reload()))?;
     // A stop request during the join is not a failure.
-    let _printing = match node.wait_ready()? {
-        true => {
-            manager.ready(node.client());
-            Some(print_ready(&node)?)
-        }
-        false => None,
+    let _printing = if node.wait_ready()? {
+        manager.ready(node.client());
+        Some(print_ready(&node)?)
+    } else {
+        None
     };
     if let Some(timeout) = node.wait_draining() {
         manager.stopping(timeout);

@@ -126,8 +126,9 @@ fn publish_acked(args: &PubArgs, payloads: &[Vec<u8>]) -> Result<Outcome> {
     for payload in payloads {
         acked.send(payload)?;
     }
-    Ok(match acked.failed {
-        true => Outcome::Negative,
-        false => Outcome::Done,
+    Ok(if acked.failed {
+        Outcome::Negative
+    } else {
+        Outcome::Done
     })
 }

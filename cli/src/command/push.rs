@@ -85,9 +85,10 @@ pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
 
     let body = payload::frames(&args.body, args.file.as_deref())?;
     let is_named = args.id.is_some() || args.idempotency_key.is_some();
-    let (sent, refused) = match args.ack || args.track || args.after.is_some() || is_named {
-        true => push_acked(args, body)?,
-        false => push(args, &body)?,
+    let (sent, refused) = if args.ack || args.track || args.after.is_some() || is_named {
+        push_acked(args, body)?
+    } else {
+        push(args, &body)?
     };
     if args.json {
         output::print(&serde_json::json!({ "sent": sent }).to_string())?;
@@ -116,9 +117,10 @@ fn push_acked(args: &PushArgs, body: Vec<Vec<u8>>) -> Result<(u64, u64)> {
     let is_in_range = args.after.is_none_or(|it| it <= MAX_DELAY);
     ensure!(is_in_range, "--after is at most 366 days");
     let mut pusher = Pusher::open(args)?;
-    match body.is_empty() {
-        true => pusher.push_lines()?,
-        false => pusher.add(body),
+    if body.is_empty() {
+        pusher.push_lines()?
+    } else {
+        pusher.add(body)
     }
     pusher.finish()?;
     Ok((pusher.sent - pusher.refused, pusher.refused))

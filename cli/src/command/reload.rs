@@ -67,11 +67,10 @@ fn choose(args: &ReloadArgs) -> Result<LocalNode> {
         args.pid.is_none_or(|pid| other.pid == pid) && wanted.is_none_or(is_at)
     });
     if nodes.len() > 1 {
-        let list = Vec::from_iter(
-            nodes
-                .iter()
-                .map(|it| format!("{} (pid {})", it.address, it.pid)),
-        );
+        let list: Vec<_> = nodes
+            .iter()
+            .map(|it| format!("{} (pid {})", it.address, it.pid))
+            .collect();
         bail!(
             "this host has the nodes {}: name one with --node or --pid",
             list.join(", ")

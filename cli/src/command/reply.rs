@@ -63,9 +63,10 @@ struct Answered<'a> {
 }
 
 pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
-    let (jobs, credit) = match args.echo {
-        true => (Jobs::Printed, ECHO_CREDIT),
-        false => (Jobs::Commands, args.concurrency.unwrap_or(1)),
+    let (jobs, credit) = if args.echo {
+        (Jobs::Printed, ECHO_CREDIT)
+    } else {
+        (Jobs::Commands, args.concurrency.unwrap_or(1))
     };
     let server = worker::connect(&args.target, jobs, None, async |client| {
         client.server(&args.service, credit).await
@@ -85,9 +86,10 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
 fn serve(args: &ReplyArgs, server: &Server, credit: usize) -> Result<()> {
     let next = || client::wait(server.receive()).map_err(client::refusal);
     let work = |(request, reply)| answer(args, &request, reply).inspect_err(|_| server.stop());
-    match args.echo {
-        true => std::iter::from_fn(|| next().transpose()).try_for_each(|it| work(it?)),
-        false => worker::run_each(credit, next, work),
+    if args.echo {
+        std::iter::from_fn(|| next().transpose()).try_for_each(|it| work(it?))
+    } else {
+        worker::run_each(credit, next, work)
     }
 }
 

@@ -95,9 +95,10 @@ pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
         asking.ask(&body)?;
     }
 
-    Ok(match asking.failed {
-        true => Outcome::Negative,
-        false => Outcome::Done,
+    Ok(if asking.failed {
+        Outcome::Negative
+    } else {
+        Outcome::Done
     })
 }
 

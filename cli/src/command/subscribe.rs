@@ -173,14 +173,13 @@ fn subscribe(args: &SubArgs) -> Result<Subscription> {
     });
 
     let client = client::build(options)?;
-    let prefixes = Vec::from_iter(prefixes(args).into_iter().map(str::as_bytes));
+    let prefixes: Vec<_> = prefixes(args).into_iter().map(str::as_bytes).collect();
     // Each node has its own system topics, and the user means those of the first.
-    Ok(match asks_for_system_topics(args) {
-        true => {
-            let notices = [DENIED_TOPIC, DROPPED_TOPIC, READY_TOPIC];
-            client.subscribe_raw(notices.into_iter().chain(prefixes))?
-        }
-        false => client::wait(client.subscribe_all(&prefixes))?,
+    Ok(if asks_for_system_topics(args) {
+        let notices = [DENIED_TOPIC, DROPPED_TOPIC, READY_TOPIC];
+        client.subscribe_raw(notices.into_iter().chain(prefixes))?
+    } else {
+        client::wait(client.subscribe_all(&prefixes))?
     })
 }
 
@@ -189,9 +188,10 @@ fn asks_for_system_topics(args: &SubArgs) -> bool {
 }
 
 fn prefixes(args: &SubArgs) -> BTreeSet<&str> {
-    match args.prefix.is_empty() {
-        true => BTreeSet::from([""]),
-        false => args.prefix.iter().map(String::as_str).collect(),
+    if args.prefix.is_empty() {
+        BTreeSet::from([""])
+    } else {
+        args.prefix.iter().map(String::as_str).collect()
     }
 }
 

@@ -69,9 +69,10 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
         narrowed.insert(right.name().into(), prefixes.map(|it| &*it.1).collect());
     }
 
-    let claims = match args.only.is_empty() {
-        true => json!({"sub": args.name, "exp": expires}),
-        false => json!({"zmesh": narrowed, "exp": expires}),
+    let claims = if args.only.is_empty() {
+        json!({"sub": args.name, "exp": expires})
+    } else {
+        json!({"zmesh": narrowed, "exp": expires})
     };
     output::print(&(sign_claims(&key, claims.to_string().as_bytes()) + "\n"))?;
     Ok(Outcome::Done)

@@ -79,10 +79,11 @@ pub(crate) fn run(args: &TopArgs) -> Result<Outcome> {
 /// All sections, one below the other.
 fn plain(history: &History) -> String {
     let mut parts = vec![output::printable(&sample::headline(history))];
-    let findings = Vec::from_iter(history.findings().iter().map(sample::line));
-    parts.push(match findings.is_empty() {
-        true => "Findings\nnone".into(),
-        false => format!("Findings\n{}", findings.join("\n")),
+    let findings: Vec<_> = history.findings().iter().map(sample::line).collect();
+    parts.push(if findings.is_empty() {
+        "Findings\nnone".into()
+    } else {
+        format!("Findings\n{}", findings.join("\n"))
     });
 
     for section in Section::ALL {
@@ -90,9 +91,10 @@ fn plain(history: &History) -> String {
         let (column, reverse) = section.first_order();
         grid.sort(column, reverse);
         let title = output::printable(&section.title(history));
-        let table = match grid.rows.is_empty() {
-            true => "none".into(),
-            false => grid.to_table().to_string(),
+        let table = if grid.rows.is_empty() {
+            "none".into()
+        } else {
+            grid.to_table().to_string()
         };
         parts.push(format!("{title}\n{table}"));
     }

@@ -58,13 +58,15 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
     };
 
     let report: Trace = http::read(node, &body)?;
-    output::print(&match args.ask.json {
-        true => body,
-        false => text(&report) + &unreached(args, topic).unwrap_or_default(),
+    output::print(&if args.ask.json {
+        body
+    } else {
+        text(&report) + &unreached(args, topic).unwrap_or_default()
     })?;
-    Ok(match report.done {
-        true => Outcome::Done,
-        false => Outcome::Negative,
+    Ok(if report.done {
+        Outcome::Done
+    } else {
+        Outcome::Negative
     })
 }
 
@@ -83,8 +85,11 @@ fn unreached(args: &TraceArgs, topic: &str) -> Option<String> {
 
 fn text(report: &Trace) -> String {
     let mut table = Table::new(&[("AFTER", Right), ("NODE", Left), ("STEP", Left), ("", Left)]);
-    let start = report.hops.iter().find(|hop| hop.what == "taken");
-    let start = start.map_or(0, |hop| hop.at_us);
+    let start = report
+        .hops
+        .iter()
+        .find(|hop| hop.what == "taken")
+        .map_or(0, |hop| hop.at_us);
     for hop in &report.hops {
         let after = match hop.at_us.checked_sub(start) {
             Some(after) => format!("{} µs", thousands(after)),
@@ -137,8 +142,11 @@ fn detail(hop: &Hop) -> String {
 
 /// The result, and how to read the times.
 fn end(report: &Trace) -> Vec<String> {
-    let origin = report.hops.iter().find(|hop| hop.what == "taken");
-    let origin = origin.map_or("the first node", |hop| hop.node.as_str());
+    let origin = report
+        .hops
+        .iter()
+        .find(|hop| hop.what == "taken")
+        .map_or("the first node", |hop| hop.node.as_str());
     let origin = printable(origin);
     let clocks = "the times above are by the clock of each node";
     match report.done_us.filter(|_| report.done) {
@@ -160,8 +168,10 @@ fn end(report: &Trace) -> Vec<String> {
 fn missing(report: &Trace) -> (&'static str, String) {
     let hop = |what: &str| report.hops.iter().find(|hop| hop.what == what);
     let delivered = |name: &String| {
-        let mut hops = report.hops.iter();
-        hops.any(|hop| hop.what == "delivered" && hop.node == *name)
+        report
+            .hops
+            .iter()
+            .any(|hop| hop.what == "delivered" && hop.node == *name)
     };
     match (hop("taken"), hop("served")) {
         (None, _) => ("it was not published", String::new()),
@@ -171,11 +181,16 @@ fn missing(report: &Trace) -> (&'static str, String) {
         }
         (Some(taken), None) => ("not routed yet by ", taken.to.join(", ")),
         (Some(_), Some(served)) => {
-            let open = served.to.iter().filter(|name| !delivered(name));
-            let open: Vec<&str> = open.map(String::as_str).collect();
-            match open.is_empty() {
-                true => ("delivered, but not acked", String::new()),
-                false => ("not delivered yet at ", open.join(", ")),
+            let open: Vec<&str> = served
+                .to
+                .iter()
+                .filter(|name| !delivered(name))
+                .map(String::as_str)
+                .collect();
+            if open.is_empty() {
+                ("delivered, but not acked", String::new())
+            } else {
+                ("not delivered yet at ", open.join(", "))
             }
         }
     }

@@ -57,7 +57,9 @@ impl Listening {
             for stream in listener.incoming() {
                 match stream {
                     // The node logs the result, too, so the command may be gone.
-                    Ok(stream) => drop(answer(stream, &reload())),
+                    Ok(stream) => {
+                        let _ = answer(stream, &reload());
+                    }
                     Err(_) => std::thread::sleep(PAUSE),
                 }
             }
@@ -78,11 +80,13 @@ impl Drop for Listening {
 impl LocalNode {
     /// The running nodes that this user can reach.
     pub(crate) fn all() -> Vec<Self> {
-        let own = folders().into_iter();
-        let own = own.filter(|it| it != SERVICE_FOLDER && private::check_folder(it).is_ok());
-        let all = own.chain([SERVICE_FOLDER.into()]);
-        let nodes = all.flat_map(|folder| Self::in_folder(&folder));
-        nodes.filter(Self::is_running).collect()
+        folders()
+            .into_iter()
+            .filter(|it| it != SERVICE_FOLDER && private::check_folder(it).is_ok())
+            .chain([SERVICE_FOLDER.into()])
+            .flat_map(|folder| Self::in_folder(&folder))
+            .filter(Self::is_running)
+            .collect()
     }
 
     /// Lets the node reload its settings. The inner error says why it has refused them.
@@ -102,8 +106,12 @@ impl LocalNode {
                 path: entry.path(),
             })
         };
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        entries.filter_map(parse).collect()
+        fs::read_dir(folder)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(parse)
+            .collect()
     }
 
     fn is_running(&self) -> bool {

@@ -91,9 +91,10 @@ fn resolve<R: Named>(all: &[Written<R>], inherits: bool) -> Result<Resolved<R>> 
     let mut rules = Vec::new();
     let mut origins = BTreeMap::new();
     for written in all {
-        let (rule, keys) = match inherits {
-            true => inherit(written, all),
-            false => (written.rule.clone(), own_origins(written)),
+        let (rule, keys) = if inherits {
+            inherit(written, all)
+        } else {
+            (written.rule.clone(), own_origins(written))
         };
         if let Some(problem) = rule.problem() {
             bail!("{}: {problem}", R::NAME);
@@ -142,9 +143,10 @@ fn left_out<R: Named>(written: &Written<R>) -> impl Iterator<Item = &'static str
 /// The rule that the queues, groups or services of a rule would follow without it.
 fn next_wider<'a, R: Named>(written: &Written<R>, all: &'a [Written<R>]) -> Option<&'a Written<R>> {
     let name = written.rule.name();
-    let others = all.iter().filter(|it| it.rule.name() != name);
-    let wider = others.filter(|it| RuleSubject::of(it.rule.name()).covers(RuleSubject::of(name)));
-    wider.max_by_key(|it| it.rule.name().len())
+    all.iter()
+        .filter(|it| it.rule.name() != name)
+        .filter(|it| RuleSubject::of(it.rule.name()).covers(RuleSubject::of(name)))
+        .max_by_key(|it| it.rule.name().len())
 }
 
 /// The rules that use defaults in edition 1, where the next wider rule has other values.
@@ -154,7 +156,7 @@ fn incomplete<R: Named>(all: &[Written<R>]) -> impl Iterator<Item = IncompleteRu
         let wider = next_wider(written, all)?;
         let is_dropped =
             |key: &&str| wider.own.contains(key) && wider.rule.value(key) != rule.value(key);
-        let dropped = Vec::from_iter(left_out(written).filter(is_dropped));
+        let dropped: Vec<_> = left_out(written).filter(is_dropped).collect();
         if dropped.is_empty() {
             return None;
         }

@@ -113,8 +113,10 @@ impl EndpointSetting {
             ("client", text(it.client.clone())),
         ];
 
-        let values = values.into_iter();
-        values.filter_map(|(key, it)| Some((key, it?))).collect()
+        values
+            .into_iter()
+            .filter_map(|(key, it)| Some((key, it?)))
+            .collect()
     }
 }
 

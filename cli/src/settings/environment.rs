@@ -27,8 +27,9 @@ pub(super) struct Variables {
 /// Reads the settings.
 pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
     let ignored = ignored(variables);
-    let ours = ours(variables).filter(|(name, _)| !ignored.contains(name));
-    let ours: Vec<(&str, &OsString)> = ours.collect();
+    let ours: Vec<(&str, &OsString)> = ours(variables)
+        .filter(|(name, _)| !ignored.contains(name))
+        .collect();
     for name in unknown(variables) {
         if let Some(meant) = meant(name) {
             bail!("unknown variable {name}; the nearest that exists is {meant}");
@@ -70,10 +71,11 @@ pub(super) fn warning(variables: &[(OsString, OsString)]) -> Option<String> {
                  them, set `enableServiceLinks: false` in the pod's spec)";
     let others = "are not settings (`zmesh node --help` lists these)";
     let kinds = [(links, ignored(variables)), (others, unknown(variables))];
-    let found = kinds.iter().filter(|(_, names)| !names.is_empty());
-    let texts =
-        found.map(|(kind, names)| format!("ignored variables that {kind}: {}", names.join(", ")));
-    texts.reduce(|one, other| format!("{one}; {other}"))
+    kinds
+        .iter()
+        .filter(|(_, names)| !names.is_empty())
+        .map(|(kind, names)| format!("ignored variables that {kind}: {}", names.join(", ")))
+        .reduce(|one, other| format!("{one}; {other}"))
 }
 
 /// Names of ignored variables, which Kubernetes or Docker has set.
@@ -93,15 +95,18 @@ fn ours(variables: &[(OsString, OsString)]) -> impl Iterator<Item = (&str, &OsSt
 
 /// The variables that a node reads.
 fn known() -> impl Iterator<Item = String> {
-    let settings = SETTINGS.iter().map(|setting| setting.variable());
-    settings.chain([CONFIG.into()])
+    SETTINGS
+        .iter()
+        .map(|setting| setting.variable())
+        .chain([CONFIG.into()])
 }
 
 /// Names that belong neither to this program nor to Kubernetes or Docker.
 fn unknown(variables: &[(OsString, OsString)]) -> Vec<&str> {
     let ignored = ignored(variables);
-    let names = ours(variables).map(|(name, _)| name);
-    let names = names.filter(|name| !ignored.contains(name) && !OF_COMMANDS.contains(name));
+    let names = ours(variables)
+        .map(|(name, _)| name)
+        .filter(|name| !ignored.contains(name) && !OF_COMMANDS.contains(name));
     names.filter(|name| known().all(|it| it != *name)).collect()
 }
 

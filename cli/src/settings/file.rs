@@ -128,11 +128,13 @@ fn tables_of<'a>(value: &'a DeValue<'a>) -> Option<Vec<(usize, &'a DeTable<'a>)>
     let DeValue::Array(values) = value else {
         return None;
     };
-    let tables = values.iter().map(|value| match value.get_ref() {
-        DeValue::Table(table) => Some((value.span().start, table)),
-        _ => None,
-    });
-    tables.collect()
+    values
+        .iter()
+        .map(|value| match value.get_ref() {
+            DeValue::Table(table) => Some((value.span().start, table)),
+            _ => None,
+        })
+        .collect()
 }
 
 pub(super) fn given(value: &DeValue<'_>) -> Given {

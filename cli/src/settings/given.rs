@@ -194,8 +194,11 @@ impl Given {
             Self::List(all) => all,
             _ => return None,
         };
-        let each = all.iter().flat_map(|text| text.split(','));
-        let each = each.map(str::trim).filter(|text| !text.is_empty());
+        let each = all
+            .iter()
+            .flat_map(|text| text.split(','))
+            .map(str::trim)
+            .filter(|text| !text.is_empty());
         Some(each.map(String::from).collect())
     }
 

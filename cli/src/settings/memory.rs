@@ -35,8 +35,11 @@ fn of_groups(groups: &str, mount: &Path) -> Option<u64> {
     }
 
     let read = |file| std::fs::read_to_string(file).ok()?.trim().parse().ok();
-    let limits = files.into_iter().filter_map(read);
-    limits.filter(|bytes| *bytes < UNLIMITED).min()
+    files
+        .into_iter()
+        .filter_map(read)
+        .filter(|bytes| *bytes < UNLIMITED)
+        .min()
 }
 
 #[cfg(unix)]
@@ -44,8 +47,12 @@ fn of_resources() -> Option<u64> {
     use rustix::process::{Resource, getrlimit};
     // The allocator reserves much more address space than it uses.
     let space = getrlimit(Resource::As).current.map(|bytes| bytes / 2);
-    let limits = getrlimit(Resource::Data).current.into_iter().chain(space);
-    limits.filter(|bytes| *bytes < UNLIMITED).min()
+    getrlimit(Resource::Data)
+        .current
+        .into_iter()
+        .chain(space)
+        .filter(|bytes| *bytes < UNLIMITED)
+        .min()
 }
 
 #[cfg(not(unix))]

@@ -95,12 +95,13 @@ impl<R: Named> Writer<R> {
         let result = rule.set(key, given).expect("it is one of its keys");
         own.insert(key);
         unset.remove(key);
-        result.map_err(
-            |refusal| match can_inherit && NOTHING.contains(&&*given.shown()) {
-                true => format!("{refusal}, or \"{DEFAULT}\" to drop the value of a wider rule"),
-                false => refusal,
-            },
-        )
+        result.map_err(|refusal| {
+            if can_inherit && NOTHING.contains(&&*given.shown()) {
+                format!("{refusal}, or \"{DEFAULT}\" to drop the value of a wider rule")
+            } else {
+                refusal
+            }
+        })
     }
 
     /// Fails unless the rule could be valid. The values that it may inherit are not known yet.
@@ -137,9 +138,12 @@ pub(super) fn show<R: Named>(rules: &[R]) -> Vec<Keys> {
 /// The rules as tables, with only the keys that the user has written.
 pub(super) fn show_written<R: Named>(rules: &[Written<R>]) -> Vec<Keys> {
     let table = |written: &Written<R>| {
-        table(&written.rule, |key| match written.own.contains(key) {
-            true => written.rule.value(key),
-            false => written.unset.contains(key).then(|| DEFAULT.into()),
+        table(&written.rule, |key| {
+            if written.own.contains(key) {
+                written.rule.value(key)
+            } else {
+                written.unset.contains(key).then(|| DEFAULT.into())
+            }
         })
     };
     rules.iter().map(table).collect()
@@ -201,8 +205,9 @@ fn form<R: Named>() -> String {
 fn read_one<R: Named>(text: &str) -> Result<Written<R>, Refusal> {
     let mut parts = text.split(':');
     let first = parts.next().unwrap_or_default();
-    let subject = first.split_once('=');
-    let subject = subject.filter(|(key, _)| R::SUBJECTS[1..].contains(key));
+    let subject = first
+        .split_once('=')
+        .filter(|(key, _)| R::SUBJECTS[1..].contains(key));
     let (key, subject) = subject.unwrap_or(("name", first));
     let name = rule_name::<R>(key, subject)?;
     let mut rule = Writer::named(name.clone());

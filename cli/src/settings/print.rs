@@ -48,8 +48,9 @@ fn tables(all: Vec<Vec<(&'static str, Shown)>>) -> String {
         format!("    {{ {} }},\n", keys.collect::<Vec<_>>().join(", "))
     };
     let lines: String = all.into_iter().map(table).collect();
-    match lines.is_empty() {
-        true => "[]".into(),
-        false => format!("[\n{lines}]"),
+    if lines.is_empty() {
+        "[]".into()
+    } else {
+        format!("[\n{lines}]")
     }
 }

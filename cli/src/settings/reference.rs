@@ -103,9 +103,10 @@ fn describe(setting: &Setting) -> Result<NodeSetting> {
     };
 
     let stop = if help.ends_with('…') { "" } else { "." };
-    let meaning = match is_table {
-        true => setting.details.into(),
-        false => format!("{help}{stop} {}", setting.details).trim().into(),
+    let meaning = if is_table {
+        setting.details.into()
+    } else {
+        format!("{help}{stop} {}", setting.details).trim().into()
     };
     let wrong = [
         Given::Integer(WRONG_NUMBER),
@@ -143,10 +144,10 @@ fn memory_divisor(setting: &Setting) -> Option<u64> {
 }
 
 fn table(name: &str) -> Result<Table> {
-    let table = rules::table(name).or_else(|| programs::table(name));
-    let mut table =
-        table.with_context(|| format!("describe [[{name}]] in cli/src/settings/reference"))?;
-    let mut described = Vec::from_iter(table.keys.iter().map(|it| it.name));
+    let mut table = rules::table(name)
+        .or_else(|| programs::table(name))
+        .with_context(|| format!("describe [[{name}]] in cli/src/settings/reference"))?;
+    let mut described: Vec<_> = table.keys.iter().map(|it| it.name).collect();
     described.sort_unstable();
     table.accepted.sort_unstable();
     ensure!(
@@ -157,8 +158,13 @@ fn table(name: &str) -> Result<Table> {
 
     for key in &mut table.keys {
         let start = format!("{} =", key.name);
-        let others = table.in_file.iter().filter(|it| !it.starts_with(&start));
-        let others = others.copied().collect::<Vec<_>>().join("\n");
+        let others = table
+            .in_file
+            .iter()
+            .filter(|it| !it.starts_with(&start))
+            .copied()
+            .collect::<Vec<_>>()
+            .join("\n");
         let wrong = [WRONG_NUMBER.to_string(), format!("'{WRONG_DURATION}'")];
         key.values = wrong.iter().find_map(|wrong| {
             let text = format!("[[{name}]]\n{others}\n{start} {wrong}");
@@ -174,7 +180,7 @@ fn values(refusal: &str, meaning: &str) -> Option<String> {
     let (_, valid) = refusal.split_once("must be ")?;
     if let Some(choices) = valid.strip_prefix("one of ") {
         let is_known = choices.split(", ").all(|it| meaning.contains(it));
-        let choices = Vec::from_iter(choices.split(", ").map(code));
+        let choices: Vec<_> = choices.split(", ").map(code).collect();
         return (!is_known).then(|| format!("One of {}", choices.join(", ")));
     }
     if valid.starts_with("text of ") {

@@ -42,8 +42,9 @@ pub(super) fn show(rules: &[QueueRule]) -> Vec<Vec<(&'static str, String)>> {
         let size = rule.bytes.map(|bytes| units::show_size(bytes as u64));
         let policy = rule.policy.name().to_string();
         let values = [Some(rule.prefix.clone()), Some(policy), size];
-        let keys = KEYS.into_iter().zip(values);
-        keys.filter_map(|(key, value)| Some((key, value?)))
+        KEYS.into_iter()
+            .zip(values)
+            .filter_map(|(key, value)| Some((key, value?)))
             .collect()
     };
     rules.iter().map(table).collect()

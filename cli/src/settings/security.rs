@@ -207,9 +207,10 @@ pub(super) fn warn_if_open(path: &Path) {
 /// group, as Kubernetes does.
 #[cfg(unix)]
 fn is_open(mode: u32, owner: u32, user: Option<u32>) -> bool {
-    let needed = match owner == 0 && user != Some(0) {
-        true => 0o040,
-        false => 0,
+    let needed = if owner == 0 && user != Some(0) {
+        0o040
+    } else {
+        0
     };
     mode & 0o077 & !needed != 0
 }
@@ -342,7 +343,10 @@ mod tests {
             let mut settings = Settings::of_file(&text, "n").unwrap();
             settings.read_files().unwrap();
             let rule = &settings.node.security.rules[0];
-            Vec::from_iter(Right::ALL.into_iter().filter(|it| rule.allows(*it, b"a")))
+            Right::ALL
+                .into_iter()
+                .filter(|it| rule.allows(*it, b"a"))
+                .collect::<Vec<_>>()
         };
         assert_eq!(allowed(""), Right::ALL);
         assert_eq!(allowed("unlisted-rights = 'deny'"), [Right::Push]);

@@ -14,8 +14,11 @@ pub(super) fn names<'a>(variables: &[(&'a str, &'a str)]) -> Vec<&'a str> {
             || is_docker_name(name, value)
             || is_docker_variable(name, variables)
     };
-    let links = variables.iter().filter(is_link);
-    links.map(|(name, _)| *name).collect()
+    variables
+        .iter()
+        .filter(is_link)
+        .map(|(name, _)| *name)
+        .collect()
 }
 
 /// `ZMESH_SERVICE_HOST`, `ZMESH_SERVICE_PORT` and `ZMESH_SERVICE_PORT_CLIENTS`.

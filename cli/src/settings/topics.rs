@@ -59,7 +59,7 @@ struct StatedRule {
 /// Topic rules inherit nothing. So a rule that only changes `keep` for a part of a feed would end
 /// that feed by accident. The error has the position of such a rule.
 fn check_feeds(written: Vec<StatedRule>) -> Result<Vec<TopicRule>, (usize, Refusal)> {
-    let rules = Vec::from_iter(written.iter().map(|it| it.rule.clone()));
+    let rules: Vec<_> = written.iter().map(|it| it.rule.clone()).collect();
     for (position, it) in written.iter().enumerate() {
         if let Some(feed) = feed_around(&it.rule, &rules).filter(|_| !it.names_feed) {
             let refusal = format!(
@@ -97,8 +97,9 @@ pub(super) fn show(rules: &[TopicRule]) -> Vec<Vec<(&'static str, String)>> {
             rule.notifies_expiry.then(|| "true".into()),
             (rule.is_feed || feed_around(rule, rules).is_some()).then(|| rule.is_feed.to_string()),
         ];
-        let keys = KEYS.into_iter().zip(values);
-        keys.filter_map(|(key, value)| Some((key, value?)))
+        KEYS.into_iter()
+            .zip(values)
+            .filter_map(|(key, value)| Some((key, value?)))
             .collect()
     };
     rules.iter().map(table).collect()
@@ -216,8 +217,9 @@ fn read_keep(given: &Given) -> Result<u32, Refusal> {
 
 fn read_one(text: &str) -> Result<StatedRule, Refusal> {
     // A prefix can contain `=`, too.
-    let splits = text.rmatch_indices('=');
-    let mut splits = splits.map(|(at, _)| (&text[..at], &text[at + 1..]));
+    let mut splits = text
+        .rmatch_indices('=')
+        .map(|(at, _)| (&text[..at], &text[at + 1..]));
     let parsed =
         splits.find_map(|(prefix, rest)| Some((prefix, Values::parse(prefix, rest).ok()?)));
     if let Some((prefix, values)) = parsed {

@@ -35,9 +35,10 @@ impl Keys {
             "mode" => self.mode.replace(mode(given)?).is_some(),
             _ => return Err(format!("unknown key; a tunnel has {}", KEYS.join(", "))),
         };
-        match is_repeated {
-            true => Err("a tunnel has each key once, and either bind or connect".into()),
-            false => Ok(()),
+        if is_repeated {
+            Err("a tunnel has each key once, and either bind or connect".into())
+        } else {
+            Ok(())
         }
     }
 
@@ -86,8 +87,8 @@ pub(super) fn show(tunnels: &[Endpoint]) -> Shown {
             (endpoint.role.name(), Some(endpoint.address.to_string())),
             ("mode", endpoint.mode.map(|mode| format!("{mode:03o}"))),
         ];
-        let values = values.into_iter();
         values
+            .into_iter()
             .filter_map(|(key, it)| Some((key, Shown::Text(it?))))
             .collect()
     };

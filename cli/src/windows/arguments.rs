@@ -51,9 +51,10 @@ fn absolute_pair(pair: &str) -> Result<String> {
         "server-key" => !endpoints::is_key(value) || Path::new(value).exists(),
         _ => false,
     };
-    Ok(match is_file {
-        true => format!("{key}={}", std::path::absolute(value)?.display()),
-        false => pair.into(),
+    Ok(if is_file {
+        format!("{key}={}", std::path::absolute(value)?.display())
+    } else {
+        pair.into()
     })
 }
 

@@ -224,9 +224,10 @@ fn permit_keys(service: &str, settings: &Settings) {
         uplink_ca,
     ];
 
-    let endpoints = settings.endpoints.iter();
-    let of_endpoints =
-        endpoints.flat_map(|it| [&it.key_file, &it.server_key_file, &it.password_file]);
+    let of_endpoints = settings
+        .endpoints
+        .iter()
+        .flat_map(|it| [&it.key_file, &it.server_key_file, &it.password_file]);
     let others = of_node.into_iter().chain(of_endpoints).flatten();
     for file in keys.iter().chain(others) {
         permit(service, file, "R");

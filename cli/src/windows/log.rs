@@ -45,7 +45,9 @@ pub(super) fn start(service: &str) -> Option<WorkerGuard> {
         .max_log_files(DAYS)
         .build(&folder);
     match file {
-        Ok(file) => drop(FILE.set(Mutex::new(file))),
+        Ok(file) => {
+            FILE.set(Mutex::new(file));
+        }
         Err(error) => report(&format!(
             "there is no log file, because {} cannot be written: {error}",
             folder.display()

@@ -179,9 +179,10 @@ impl Service {
         let mut state = self.state();
         state.state = ServiceState::Stopped;
         // Windows restarts a service that failed, but must not restart one that it has stopped.
-        let code = match has_failed && !state.is_requested {
-            true => ServiceExitCode::ServiceSpecific(FAILED),
-            false => ServiceExitCode::NO_ERROR,
+        let code = if has_failed && !state.is_requested {
+            ServiceExitCode::ServiceSpecific(FAILED)
+        } else {
+            ServiceExitCode::NO_ERROR
         };
         self.report_with(&state, code);
     }
@@ -193,13 +194,12 @@ impl Service {
     fn report_with(&self, state: &State, exit_code: ServiceExitCode) {
         let is_running = state.state == ServiceState::Running;
         let is_pending = !is_running && state.state != ServiceState::Stopped;
-        let controls_accepted = match is_running {
-            true => {
-                ServiceControlAccept::STOP
-                    | ServiceControlAccept::PRESHUTDOWN
-                    | ServiceControlAccept::PARAM_CHANGE
-            }
-            false => ServiceControlAccept::empty(),
+        let controls_accepted = if is_running {
+            ServiceControlAccept::STOP
+                | ServiceControlAccept::PRESHUTDOWN
+                | ServiceControlAccept::PARAM_CHANGE
+        } else {
+            ServiceControlAccept::empty()
         };
 
         let status = ServiceStatus {

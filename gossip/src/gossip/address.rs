@@ -80,12 +80,15 @@ impl Gossip {
             .filter_map(|&peer| Some((peer, other(Some(peer))?)));
         // A peer on this host reaches all its addresses.
         let mut routes = routes.filter(|(peer, ip)| peer.ip() != *ip);
-        let next = match is_assigned {
-            true => trials.winner(),
-            false => routes.next().map(|(_, ip)| ip).or_else(|| other(None)),
+        let next = if is_assigned {
+            trials.winner()
+        } else {
+            routes.next().map(|(_, ip)| ip).or_else(|| other(None))
         };
         let Some(ip) = next else {
-            routes.for_each(|(peer, ip)| trials.ping(context, peer, ip));
+            for (peer, ip) in routes {
+                trials.ping(context, peer, ip);
+            }
             return false;
         };
 
@@ -143,9 +146,13 @@ impl AddressTrials {
 
     /// Some peers of each kind, seeds first.
     fn peers(&self, context: &mut Context, seeds: Vec<SocketAddr>) -> Vec<SocketAddr> {
-        let members = context.table.entries().map(|entry| &entry.member);
-        let members = members.filter(|it| it.id != context.id && it.state != State::Left);
-        let members = members.filter_map(|it| it.gossip.parse().ok()).collect();
+        let members = context
+            .table
+            .entries()
+            .map(|entry| &entry.member)
+            .filter(|it| it.id != context.id && it.state != State::Left)
+            .filter_map(|it| it.gossip.parse().ok())
+            .collect();
         let mut peers = Vec::new();
         for mut group in [seeds, members, self.joiners.clone().into()] {
             group.retain(|peer| !peers.contains(peer));
@@ -159,8 +166,9 @@ impl AddressTrials {
             .reached_at
             .map_or(FIRST_ADDRESS_TRIAL, |_| ADDRESS_TRIAL);
         let has_won = |(first, last): (Duration, Duration)| last >= first + needed;
-        let mut all = self.candidates.iter();
-        all.find_map(|(&ip, it)| it.answered.is_some_and(has_won).then_some(ip))
+        self.candidates
+            .iter()
+            .find_map(|(&ip, it)| it.answered.is_some_and(has_won).then_some(ip))
     }
 
     fn ping(&mut self, context: &mut Context, peer: SocketAddr, ip: IpAddr) {

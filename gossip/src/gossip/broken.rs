@@ -31,8 +31,10 @@ impl Broken {
         }
 
         let entry = context.table.get(from);
-        let records = packet.records.iter().chain(entry.map(|it| &it.member));
-        let latest = records
+        let latest = packet
+            .records
+            .iter()
+            .chain(entry.map(|it| &it.member))
             .filter(|it| it.nonce == nonce)
             .max_by_key(|it| it.claim());
         // A node that has found the fault at its own end withdraws, and stays a member. But it does
@@ -81,9 +83,10 @@ impl Gossip {
         for member in self.context.table.entries().map(|it| &it.member) {
             let heard = before.get(&member.nonce);
             // A first answer starts the grace, and a later one ends a death without delay.
-            let is_due = match nonces.contains(&member.nonce) {
-                true => heard.is_none() && member.state == State::Alive,
-                false => heard.is_some_and(Option::is_some) && member.state != State::Left,
+            let is_due = if nonces.contains(&member.nonce) {
+                heard.is_none() && member.state == State::Alive
+            } else {
+                heard.is_some_and(Option::is_some) && member.state != State::Left
             };
             pinged.extend(is_due.then_some((member.id, member.nonce)));
         }
@@ -92,7 +95,8 @@ impl Gossip {
         self.broken.0 = kept.collect();
         for (target, nonce) in pinged {
             let seq = self.context.next_seq();
-            (self.context).send_member(target, Body::Ping { seq, target, nonce });
+            self.context
+                .send_member(target, Body::Ping { seq, target, nonce });
         }
     }
 
@@ -102,7 +106,11 @@ impl Gossip {
         let is_heard = |(first, last)| {
             last >= first + BROKEN_LINK_GRACE && self.context.now < last + UNLINKED_DIALED_FOR
         };
-        let heard = self.broken.0.iter().filter(|it| it.1.is_some_and(is_heard));
-        heard.map(|it| *it.0).collect()
+        self.broken
+            .0
+            .iter()
+            .filter(|it| it.1.is_some_and(is_heard))
+            .map(|it| *it.0)
+            .collect()
     }
 }

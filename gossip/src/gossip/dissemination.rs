@@ -38,15 +38,20 @@ impl Dissemination {
         let mut others: Vec<NodeId> = if table.live().len() <= RECENT || probed.len() < RECENT {
             table.others().collect()
         } else {
-            let probed = probed.iter().copied();
-            probed.filter(|&id| table.is_live(id)).collect()
+            probed
+                .iter()
+                .copied()
+                .filter(|&id| table.is_live(id))
+                .collect()
         };
 
         let (chosen, _) = others.partial_shuffle(&mut context.rng, context.config.gossip_fanout);
         // A helper passes the updates on to a member that this node does not reach.
-        let cut_off = chosen.iter().filter(|&&id| !context.reaches(id));
-        let mut helpers = cut_off.flat_map(|&id| context.proven_helpers(id));
-        let helper = helpers.find(|id| !chosen.contains(id));
+        let helper = chosen
+            .iter()
+            .filter(|&&id| !context.reaches(id))
+            .flat_map(|&id| context.proven_helpers(id))
+            .find(|id| !chosen.contains(id));
         for id in helper.into_iter().chain(chosen.iter().copied()) {
             if context.rumors.is_empty() {
                 break;

@@ -57,16 +57,17 @@ impl Helpers {
 
     /// Asks the other members. These packets carry no news, because most may be lost.
     pub(super) fn search(&mut self, context: &mut Context) {
-        let except = Vec::from_iter(self.results.keys().copied().chain([self.target]));
+        let except: Vec<_> = self.results.keys().copied().chain([self.target]).collect();
         // A member that has handed everything off is expected to stop.
         let target = context.table.get(self.target).map(|entry| &entry.member);
         let is_needed = target.is_some_and(|it| it.is_live() && !it.has_handed_off());
         // Its accuser has already searched.
         let table = &context.table;
         let has_crashed = table.refuses(self.target) && table.suspects().contains(&self.target);
-        let chosen = match is_needed && !has_crashed && !self.first.is_empty() {
-            true => context.pick_for_search(&except),
-            false => Some(Vec::new()),
+        let chosen = if is_needed && !has_crashed && !self.first.is_empty() {
+            context.pick_for_search(&except)
+        } else {
+            Some(Vec::new())
         };
         self.has_searched = chosen.is_some();
         for helper in chosen.into_iter().flatten() {
@@ -91,8 +92,9 @@ impl Helpers {
     /// The helpers whose result confirms a suspicion.
     pub(super) fn accusers(&self) -> impl Iterator<Item = NodeId> {
         let confirms = |it: Outcome| it != Outcome::Nack { healthy: false };
-        let results = self.results.iter();
-        results.filter_map(move |(&id, result)| result.is_some_and(confirms).then_some(id))
+        self.results
+            .iter()
+            .filter_map(move |(&id, result)| result.is_some_and(confirms).then_some(id))
     }
 
     pub(super) fn any_was_refused(&self) -> bool {

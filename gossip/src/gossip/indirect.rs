@@ -33,9 +33,11 @@ pub(super) struct IndirectProbes {
 
 impl IndirectProbes {
     pub(super) fn deadline(&self) -> Duration {
-        let probes = self.waiting.values();
-        let next = probes.map(|probe| probe.nack_at.unwrap_or(probe.until));
-        next.min().unwrap_or(Duration::MAX)
+        self.waiting
+            .values()
+            .map(|probe| probe.nack_at.unwrap_or(probe.until))
+            .min()
+            .unwrap_or(Duration::MAX)
     }
 
     /// Another member asks this node to ping the target.

@@ -74,7 +74,7 @@ impl Join {
         let now = context.now;
         config.check_seeds(&seeds)?;
 
-        let seeds = Vec::from_iter(seeds.into_iter().map(|it| Seed::given(it, now)));
+        let seeds: Vec<_> = seeds.into_iter().map(|it| Seed::given(it, now)).collect();
         let patience = if seeds.is_empty() {
             Duration::ZERO
         } else if seeds.iter().any(|seed| seed.is_unresolved) {
@@ -131,9 +131,9 @@ impl Join {
 
     /// This node has a new address, at which the answers of the seeds may arrive.
     pub(super) fn ask_again(&mut self, context: &Context) {
-        self.seeds
-            .iter_mut()
-            .for_each(|it| it.next_try = context.now);
+        for seed in &mut self.seeds {
+            seed.next_try = context.now;
+        }
     }
 
     pub(super) fn deadline(&self, context: &Context) -> Duration {
@@ -143,8 +143,12 @@ impl Join {
             Phase::Checking { until, next } => until.min(next),
             Phase::Joined => Duration::MAX,
         };
-        let seeds = self.seeds.iter().filter(|seed| !seed.is_me);
-        let next = seeds.map(|seed| seed.next_try).min();
+        let next = self
+            .seeds
+            .iter()
+            .filter(|seed| !seed.is_me)
+            .map(|seed| seed.next_try)
+            .min();
         next.unwrap_or(Duration::MAX).min(phase)
     }
 
@@ -183,8 +187,9 @@ impl Join {
     ) {
         let was_waiting = self.seeds.iter().any(|seed| seed.is_unresolved);
         // The same name can be given twice.
-        let same = self.seeds.iter_mut().filter(|it| it.address == seed);
-        same.for_each(|it| it.is_unresolved = false);
+        for seed in self.seeds.iter_mut().filter(|it| it.address == seed) {
+            seed.is_unresolved = false;
+        }
         let Some(found) = self.seed(seed) else {
             return;
         };
@@ -237,7 +242,9 @@ impl Join {
     /// A stranger knows an earlier process with this node's name. If it belongs to this mesh, a
     /// seed that is a load balancer can lead to it.
     pub(super) fn doubt_seeds(&mut self) {
-        self.seeds.iter_mut().for_each(|it| it.is_doubted = true);
+        for seed in &mut self.seeds {
+            seed.is_doubted = true;
+        }
     }
 
     pub(super) fn has_seeds(&self) -> bool {
@@ -258,8 +265,11 @@ impl Join {
     pub(super) fn silent_seeds(&self) -> Vec<String> {
         let given = &self.seeds[..self.given];
         let is_alone = given.iter().all(|seed| seed.host.is_none());
-        let silent = given.iter().filter(|seed| is_alone && !seed.has_me);
-        silent.map(|seed| seed.address.clone()).collect()
+        given
+            .iter()
+            .filter(|seed| is_alone && !seed.has_me)
+            .map(|seed| seed.address.clone())
+            .collect()
     }
 
     /// The given seeds except this node, unless another live member is behind one of them.
@@ -267,14 +277,18 @@ impl Join {
         let given = &self.seeds[..self.given];
         let is_joined = matches!(self.phase, Phase::Joined);
         let are_gone = is_joined && !given.iter().any(|seed| seed.is_member(context));
-        let gone = given.iter().filter(|seed| are_gone && !seed.has_me);
-        gone.map(|seed| seed.address.clone()).collect()
+        given
+            .iter()
+            .filter(|seed| are_gone && !seed.has_me)
+            .map(|seed| seed.address.clone())
+            .collect()
     }
 
     /// Whether a live member is behind each of the given seeds.
     pub(super) fn has_all_seeds(&self, context: &Context) -> bool {
-        let mut given = self.seeds[..self.given].iter();
-        given.all(|seed| seed.has_me || seed.is_member(context))
+        self.seeds[..self.given]
+            .iter()
+            .all(|seed| seed.has_me || seed.is_member(context))
     }
 
     /// Another node has contacted this one. Until a seed has answered, it is asked like a seed,

@@ -61,9 +61,10 @@ impl Gossip {
 /// A start after a crash is one more return. A process that has left passes on none.
 fn inherit_returns(context: &mut Context, older: &Member) {
     let mut role = context.me().role();
-    role.returns = match older.leaving || older.state == State::Left {
-        true => 0,
-        false => older.role().returns.saturating_add(1),
+    role.returns = if older.leaving || older.state == State::Left {
+        0
+    } else {
+        older.role().returns.saturating_add(1)
     };
     if role != context.me().role() {
         context.amend(|me| me.set_role(role));

@@ -43,8 +43,11 @@ impl Gossip {
     pub fn mark_replaced(&mut self, nonce: u64, now: Duration) {
         self.enter(now);
         let table = &self.context.table;
-        let mut dead = table.dead().iter().filter_map(|id| table.get(*id));
-        let found = dead.find(|it| it.member.nonce == nonce);
+        let found = table
+            .dead()
+            .iter()
+            .filter_map(|id| table.get(*id))
+            .find(|it| it.member.nonce == nonce);
         if let Some(record) = found.map(|it| it.aged(self.context.now)) {
             self.mark(record, Mark::Replaced);
         }

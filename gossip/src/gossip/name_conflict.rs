@@ -46,10 +46,13 @@ impl NameConflict {
                 self.lose(context, header, client);
             }
             // The nonce of a process that is just starting is as new as a challenge.
-            Body::Stop { nonce, client } if *nonce == context.nonce => match context.announced {
-                true => self.challenge(context, header),
-                false => self.lose(context, header, client),
-            },
+            Body::Stop { nonce, client } if *nonce == context.nonce => {
+                if context.announced {
+                    self.challenge(context, header)
+                } else {
+                    self.lose(context, header, client)
+                }
+            }
             Body::Twin {
                 uptime_ms,
                 established,

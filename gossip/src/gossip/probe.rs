@@ -102,8 +102,12 @@ impl Probes {
     }
 
     pub(super) fn deadline(&self) -> Duration {
-        let next = self.waiting.values().map(Probe::deadline);
-        next.min().unwrap_or(Duration::MAX).min(self.next_tick)
+        self.waiting
+            .values()
+            .map(Probe::deadline)
+            .min()
+            .unwrap_or(Duration::MAX)
+            .min(self.next_tick)
     }
 
     pub(super) fn due(&mut self, context: &mut Context) {
@@ -344,8 +348,11 @@ impl Probes {
     }
 
     fn find(&self, which: impl Fn(&Probe) -> bool) -> Vec<u32> {
-        let found = self.waiting.iter().filter(|(_, probe)| which(probe));
-        found.map(|(&seq, _)| seq).collect()
+        self.waiting
+            .iter()
+            .filter(|(_, probe)| which(probe))
+            .map(|(&seq, _)| seq)
+            .collect()
     }
 
     fn await_late_answer(&mut self, context: &Context, probe: Unanswered) {

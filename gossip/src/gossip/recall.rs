@@ -56,9 +56,10 @@ pub(super) struct Recall {
 
 impl Recall {
     pub(super) fn deadline(&self) -> Duration {
-        match self.sought.is_empty() {
-            true => Duration::MAX,
-            false => self.next,
+        if self.sought.is_empty() {
+            Duration::MAX
+        } else {
+            self.next
         }
     }
 
@@ -70,9 +71,10 @@ impl Recall {
         let is_over = context.now >= context.started_at + context.config.tombstone_keep;
         self.sought
             .retain(|id, _| !is_over && context.table.get(*id).is_none());
-        self.next = match context.announced {
-            true => context.now + context.config.seed_retry,
-            false => context.now + JOIN_RETRY,
+        self.next = if context.announced {
+            context.now + context.config.seed_retry
+        } else {
+            context.now + JOIN_RETRY
         };
 
         for (id, it) in &self.sought {
@@ -90,8 +92,10 @@ impl Recall {
 
     /// Whether the sender of a ping with this target has been in a mesh with this node.
     pub(super) fn is_meant(&self, context: &Context, target: NodeId) -> bool {
-        let mut own = self.earlier.iter().chain([&context.nonce]);
-        own.any(|it| proof(context.id, *it) == target)
+        self.earlier
+            .iter()
+            .chain([&context.nonce])
+            .any(|it| proof(context.id, *it) == target)
     }
 
     /// Whether a packet comes from a sought member, at its address.
@@ -103,17 +107,24 @@ impl Recall {
     /// Live members come first, and among them those after this node on the ring of ids. So the
     /// nodes of a large mesh remember different ones.
     fn members(&self, context: &Context) -> Vec<(NodeId, Sought)> {
-        let known = context.table.entries().map(|entry| &entry.member);
-        let known = known.filter(|it| it.id != context.id && it.state != State::Left);
-        let mut known = Vec::from_iter(known.filter(|it| !it.is_forgotten()));
+        let mut known: Vec<_> = context
+            .table
+            .entries()
+            .map(|entry| &entry.member)
+            .filter(|it| it.id != context.id && it.state != State::Left)
+            .filter(|it| !it.is_forgotten())
+            .collect();
         known.sort_by_key(|it| (!it.is_live(), it.id < context.id));
         let known = known.into_iter().map(|member| {
             let nonce = member.nonce;
             let address = member.gossip.clone();
             (member.id, Sought { nonce, address })
         });
-        let unmet = self.sought.iter().map(|(id, it)| (*id, it.clone()));
-        let unmet = unmet.filter(|it| context.table.get(it.0).is_none());
+        let unmet = self
+            .sought
+            .iter()
+            .map(|(id, it)| (*id, it.clone()))
+            .filter(|it| context.table.get(it.0).is_none());
         known.chain(unmet).take(context.config.max_seeds).collect()
     }
 }
@@ -125,8 +136,11 @@ impl Gossip {
         let context = &self.context;
         let recall = &self.recall;
         let has_met = context.table.entries().any(|it| it.member.id != context.id);
-        let processes = has_met.then_some(&context.nonce).into_iter();
-        let processes = processes.chain(&recall.earlier).take(MAX_PROCESSES);
+        let processes = has_met
+            .then_some(&context.nonce)
+            .into_iter()
+            .chain(&recall.earlier)
+            .take(MAX_PROCESSES);
         let stored = Stored {
             node: self.identity(),
             processes: processes.copied().collect(),
@@ -149,8 +163,10 @@ impl Gossip {
         stored.processes.truncate(MAX_PROCESSES);
         // A node without seeds may be meant to run alone.
         let has_seeds = self.join.has_seeds();
-        let members = stored.members.into_iter();
-        let members = members.filter(|it| has_seeds && is_address(&it.1.address));
+        let members = stored
+            .members
+            .into_iter()
+            .filter(|it| has_seeds && is_address(&it.1.address));
         self.recall = Recall {
             earlier: stored.processes,
             sought: members.take(self.context.config.max_seeds).collect(),

@@ -114,9 +114,10 @@ pub(super) fn deadlines(context: &Context) -> Vec<(Duration, NodeId)> {
 
 /// Records that declare suspects dead which have not refuted in time.
 pub(super) fn deaths(context: &Context) -> Vec<Member> {
-    let suspects = deadlines(context).into_iter();
-    let over = suspects.filter(|(at, _)| *at <= context.now);
-    let entries = over.filter_map(|(_, id)| context.table.get(id));
+    let entries = deadlines(context)
+        .into_iter()
+        .filter(|(at, _)| *at <= context.now)
+        .filter_map(|(_, id)| context.table.get(id));
     let dead = |entry: &Entry| Member {
         state: State::Dead,
         accusers: BTreeSet::new(),
@@ -181,8 +182,10 @@ impl Timeout {
         let links = &context.links;
         let nonce = entry.member.nonce;
         let since = links.silent_since(nonce, suspicion.since);
-        let silent = self.silent.iter();
-        let silent = silent.filter(|&other| *other != id && !accusers.contains(other));
+        let silent = self
+            .silent
+            .iter()
+            .filter(|&other| *other != id && !accusers.contains(other));
         // This is at least one, because a node without any other member to ask is more likely to be
         // cut off itself.
         let least = self.others.min(1);

@@ -46,8 +46,11 @@ impl Targets {
     fn next_on_ring(&self, context: &Context) -> Option<NodeId> {
         let live = context.table.live();
         let (before, after) = live.split_at(live.partition_point(|&id| id < context.id));
-        let others = after.iter().chain(before).filter(|&&id| id != context.id);
-        let others = others.take(context.config.ring_successors);
+        let others = after
+            .iter()
+            .chain(before)
+            .filter(|&&id| id != context.id)
+            .take(context.config.ring_successors);
         let ring: Vec<NodeId> = others.copied().collect();
         let turn = (self.ticks / 2).checked_rem(ring.len())?;
         ring.get(turn).copied()

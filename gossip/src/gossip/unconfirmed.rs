@@ -23,8 +23,11 @@ pub(super) struct UnconfirmedDeaths {
 
 impl UnconfirmedDeaths {
     pub(super) fn deadline(&self) -> Duration {
-        let times = self.waiting.values().map(|(_, until)| *until);
-        times.min().unwrap_or(Duration::MAX)
+        self.waiting
+            .values()
+            .map(|(_, until)| *until)
+            .min()
+            .unwrap_or(Duration::MAX)
     }
 
     /// Returns deaths that were not refuted in time, or whose refutation is already known.

@@ -63,9 +63,10 @@ impl Session {
     pub(crate) fn begin_send(&self) -> Result<OpenSend<'_>> {
         self.ending.open_sends.fetch_add(1, SeqCst);
         let send = OpenSend(self);
-        match self.nodes.phase() >= Phase::Closing {
-            true => Err(Error::closed()),
-            false => Ok(send),
+        if self.nodes.phase() >= Phase::Closing {
+            Err(Error::closed())
+        } else {
+            Ok(send)
         }
     }
 
@@ -85,9 +86,10 @@ impl Session {
         }
         let sends = if left == 1 { "send" } else { "sends" };
         let status = self.nodes.health.status();
-        let reason = match status.is_ready() {
-            true => "`zmesh check` shows what holds them up",
-            false => status.reason(),
+        let reason = if status.is_ready() {
+            "`zmesh check` shows what holds them up"
+        } else {
+            status.reason()
         };
         Err(ErrorKind::Timeout.because(format!(
             "the client has closed with {left} acked {sends} left, which may be lost ({reason})"

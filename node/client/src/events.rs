@@ -79,10 +79,13 @@ impl Observer {
                 tracing::debug!(name = %name.escape_ascii(), "a worker has registered");
             }
             Event::Joined => tracing::debug!("every node knows the group"),
-            Event::Group { group, is_new, .. } => match is_new {
-                true => tracing::info!(group = %group.escape_ascii(), "began a group"),
-                false => tracing::debug!(group = %group.escape_ascii(), "joined a group"),
-            },
+            Event::Group { group, is_new, .. } => {
+                if *is_new {
+                    tracing::info!(group = %group.escape_ascii(), "began a group")
+                } else {
+                    tracing::debug!(group = %group.escape_ascii(), "joined a group")
+                }
+            }
             Event::Overrun { service, count } => {
                 let service = service.escape_ascii();
                 tracing::warn!(%service, count, "handlers have run past their deadlines");

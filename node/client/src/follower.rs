@@ -83,9 +83,10 @@ impl Follower {
 
     /// The position after the last received entry, or the start before the first entry.
     pub fn cursor(&self) -> &str {
-        match self.page.is_empty() {
-            true => self.page.end(),
-            false => &self.cursor,
+        if self.page.is_empty() {
+            self.page.end()
+        } else {
+            &self.cursor
         }
     }
 

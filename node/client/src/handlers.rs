@@ -159,9 +159,13 @@ impl Client {
                     jobs.join_next().await;
                 }
                 match receive().await {
-                    Ok(Some(job)) => drop(jobs.spawn(begin(job))),
+                    Ok(Some(job)) => {
+                        jobs.spawn(begin(job));
+                    }
                     end if jobs.is_empty() => return end.map(drop),
-                    _ => drop(jobs.join_next().await),
+                    _ => {
+                        jobs.join_next().await;
+                    }
                 }
             }
         };
@@ -208,8 +212,10 @@ async fn guarded<T, E: Into<Failure>>(
 
 fn catch<T>(step: impl FnOnce() -> T) -> Result<T, Failure> {
     catch_unwind(AssertUnwindSafe(step)).map_err(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or(panic.downcast_ref::<&str>().copied());
+        let text = panic
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or(panic.downcast_ref::<&str>().copied());
         format!("the handler has panicked: {}", text.unwrap_or("no message")).into()
     })
 }

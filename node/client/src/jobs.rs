@@ -191,9 +191,10 @@ impl Jobs {
     /// How many jobs use up credit without the current node knowing. Tasks from a lost connection
     /// do not count, because the worker claims them at the current node.
     fn foreign(&self) -> usize {
-        match self.registration.is_service {
-            true => self.waiting.len() + self.running - self.current.open,
-            false => self.retired.iter().map(|it| it.open).sum(),
+        if self.registration.is_service {
+            self.waiting.len() + self.running - self.current.open
+        } else {
+            self.retired.iter().map(|it| it.open).sum()
         }
     }
 
@@ -236,9 +237,10 @@ impl Jobs {
     }
 
     fn accept(&mut self, mut id: Bytes, body: Frames, connection: u64) {
-        let deadline = match self.registration.is_service {
-            true => take_deadline(&mut id),
-            false => None,
+        let deadline = if self.registration.is_service {
+            take_deadline(&mut id)
+        } else {
+            None
         };
         let key = id.slice_ref(unmarked(&id));
         if let Some(held) = self.held.get_mut(&key) {
@@ -344,8 +346,9 @@ impl Jobs {
         let is_on = self.registration.reports_progress;
         let own = outbox.number();
         let is_cared_for = |connection| {
-            let mut retired = self.retired.iter();
-            retired.any(|it| it.connection == connection && !it.is_cut_off)
+            self.retired
+                .iter()
+                .any(|it| it.connection == connection && !it.is_cut_off)
         };
         for held in self.held.values().filter(|it| is_on && it.has_begun) {
             let is_claim = own == self.current.connection && !is_cared_for(held.connection);
@@ -429,7 +432,8 @@ impl Protocol for Jobs {
         self.current.outcomes.inherit(channel.outcomes);
 
         // The mesh redelivers this connection's unstarted jobs to other workers.
-        (self.held).retain(|_, it| it.has_begun || it.connection != loss.connection);
+        self.held
+            .retain(|_, it| it.has_begun || it.connection != loss.connection);
         for (job, body) in std::mem::take(&mut self.waiting) {
             if self.is_expired(&job) {
                 self.waiting_bytes -= job.id.len() + body.bytes();
@@ -476,8 +480,9 @@ impl Protocol for Jobs {
 /// An id without its redelivery mark.
 pub(crate) fn unmarked(id: &[u8]) -> &[u8] {
     // Most ids have no mark, and `contains` searches much faster than `split`.
-    match id.contains(&b'.') {
-        true => id.split(|it| *it == b'.').next().unwrap_or(id),
-        false => id,
+    if id.contains(&b'.') {
+        id.split(|it| *it == b'.').next().unwrap_or(id)
+    } else {
+        id
     }
 }

@@ -175,8 +175,10 @@ impl<P: Protocol> State<P> {
 
     /// Fails if waiting for a connection would not help.
     pub(crate) fn check(&self) -> Result<()> {
-        let lasting = self.failure.as_ref();
-        let lasting = lasting.filter(|it| it.kind() != ErrorKind::Timeout);
+        let lasting = self
+            .failure
+            .as_ref()
+            .filter(|it| it.kind() != ErrorKind::Timeout);
         lasting.cloned().map_or(Ok(()), Err)
     }
 

@@ -108,8 +108,10 @@ impl Requests {
     }
 
     fn poll_answer(&mut self, number: u64, context: &Context<'_>) -> Poll<Result<Frames>> {
-        let attempt = self.attempts.get_mut(&number);
-        let attempt = attempt.expect("only the end of its `Answers` removes it");
+        let attempt = self
+            .attempts
+            .get_mut(&number)
+            .expect("only the end of its `Answers` removes it");
         let answer = ready!(attempt.poll_answer(context));
         self.unread = self.unread.map(|it| it - size(&answer));
         Poll::Ready(answer)
@@ -121,8 +123,10 @@ impl Requests {
     }
 
     pub(crate) fn count_acks(&self) -> usize {
-        let attempts = self.attempts.values();
-        attempts.filter(|it| it.has_succeeded()).count()
+        self.attempts
+            .values()
+            .filter(|it| it.has_succeeded())
+            .count()
     }
 
     /// Removes an attempt. Returns it if it was still open, which means that the caller has given
@@ -200,9 +204,10 @@ impl Requests {
             }
         }
 
-        let answer = match is_error {
-            true => Err(Error::of(&message)),
-            false => Ok(message),
+        let answer = if is_error {
+            Err(Error::of(&message))
+        } else {
+            Ok(message)
         };
         self.unread = self.unread.map(|it| it + size(&answer));
         attempt.answer(answer);
@@ -276,8 +281,11 @@ impl Protocol for Requests {
             return self.recall();
         }
         let is_open = |it: &Attempt| it.connection == Some(outbox.number()) && !it.is_answered;
-        let open = self.attempts.iter().filter(|it| is_open(it.1));
-        let acked = open.filter(|it| it.1.question.id().is_some());
+        let acked = self
+            .attempts
+            .iter()
+            .filter(|it| is_open(it.1))
+            .filter(|it| it.1.question.id().is_some());
         self.schedule
             .handover
             .extend(acked.map(|(number, _)| *number));
@@ -293,9 +301,10 @@ impl Protocol for Requests {
         }
         let attempts = self.attempts.iter_mut();
         for (number, attempt) in attempts.filter(|it| it.1.connection == Some(loss.connection)) {
-            match !attempt.is_answered && (loss.is_closed || attempt.question.id().is_some()) {
-                true => self.schedule.resend(*number, attempt),
-                false => attempt.answer(Err(loss.error.clone())),
+            if !attempt.is_answered && (loss.is_closed || attempt.question.id().is_some()) {
+                self.schedule.resend(*number, attempt)
+            } else {
+                attempt.answer(Err(loss.error.clone()))
             }
         }
     }
@@ -369,10 +378,9 @@ mod tests {
         );
         let numbers =
             [call(), call(), push(b"a"), push(b"b"), push(b"a")].map(|it| requests.add(it));
-        requests
-            .attempts
-            .values_mut()
-            .for_each(|it| it.connection = Some(1));
+        for attempt in requests.attempts.values_mut() {
+            attempt.connection = Some(1);
+        }
         requests.receive(Frames::new((b"\0\0\0\0\0", "second")), 1);
         requests.receive(Frames::new((b"\0\xff\xff\xff\xff", "first")), 1);
         requests.receive(Frames::new(("ack", "a")), 1);

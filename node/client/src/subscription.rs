@@ -109,8 +109,9 @@ impl Subscription {
 
     fn await_prefixes(&mut self) {
         if self.kind == Kind::Subscriber {
-            let prefixes = widest(&self.prefixes).into_iter();
-            let ordinary = prefixes.filter(|it| !it.starts_with(SYSTEM));
+            let ordinary = widest(&self.prefixes)
+                .into_iter()
+                .filter(|it| !it.starts_with(SYSTEM));
             self.awaited = ordinary.map(<[u8]>::to_vec).collect();
         }
     }
@@ -217,7 +218,8 @@ impl Subscription {
                 let is_new = (!frames.at(3).is_empty()).then(|| frames.at(3) == b"new");
                 self.is_new_group = self.is_new_group.max(is_new);
                 self.note_ready();
-                (self.terms).with_current(|it, connection| it.protocol.note_joined(connection));
+                self.terms
+                    .with_current(|it, connection| it.protocol.note_joined(connection));
             }
             DROPPED => {
                 let count = frames.number(1);

@@ -43,7 +43,11 @@ impl Mesh {
 
     /// The addresses of all nodes, with commas between them.
     pub fn addresses(&self) -> String {
-        Vec::from_iter(self.nodes.iter().map(Node::address)).join(",")
+        self.nodes
+            .iter()
+            .map(Node::address)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// The options for a client of all nodes, with the mesh's key if it has one.
@@ -53,8 +57,9 @@ impl Mesh {
 
     /// Like [`Self::options`], for a client of only these addresses.
     pub fn options_for(&self, addresses: impl Into<String>) -> Options {
-        let keys = self.server_key.iter();
-        keys.fold(Options::new(addresses), Options::server_key_file)
+        self.server_key
+            .iter()
+            .fold(Options::new(addresses), Options::server_key_file)
     }
 
     fn empty() -> io::Result<Self> {

@@ -41,7 +41,10 @@ impl Source {
         group: impl AsRef<[u8]>,
     ) -> Self {
         Self {
-            names: Vec::from_iter(prefixes.into_iter().map(|it| it.as_ref().to_vec())),
+            names: prefixes
+                .into_iter()
+                .map(|it| it.as_ref().to_vec())
+                .collect(),
             group: Some(group.as_ref().to_vec()),
             is_sticky: false,
         }

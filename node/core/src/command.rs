@@ -384,7 +384,9 @@ fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
 
 /// Turns the `$zmesh.subscribe` of a serial consumer into that of a sticky one.
 pub(crate) fn without_serial(command: Bytes) -> Bytes {
-    let parts = Vec::from_iter(frames(&command, 0..command.len()).map(|it| &command[it.1]));
+    let parts: Vec<_> = frames(&command, 0..command.len())
+        .map(|it| &command[it.1])
+        .collect();
     match parts[..] {
         [verb, prefix, group, credit, SERIAL] => {
             message(&[verb, prefix, group, credit, b"sticky"]).into()

@@ -220,9 +220,10 @@ impl Core {
     /// The next messages to write to a client.
     pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
         self.enter(now);
-        let segment = match self.edges.is_configured() {
-            true => self.take_wanted_segment(client),
-            false => self.base.take_segment(client),
+        let segment = if self.edges.is_configured() {
+            self.take_wanted_segment(client)
+        } else {
+            self.base.take_segment(client)
         };
         let is_busy = || self.edges.is_busy_with(client);
         segment.or_else(|| self.base.take_last_segment(client, is_busy))
@@ -398,8 +399,9 @@ impl Core {
             .base
             .disk
             .next_deadline(&self.base.patterns, self.base.context.now);
-        let others = disk.into_iter().chain(self.edges.next_deadline());
-        others.fold(self.base.patterns.next_deadline(), Time::min)
+        disk.into_iter()
+            .chain(self.edges.next_deadline())
+            .fold(self.base.patterns.next_deadline(), Time::min)
     }
 
     fn take_timeout(&mut self) {

@@ -66,9 +66,10 @@ impl Decisions {
         if !self.is_enabled {
             return;
         }
-        match self.lines.len() < MOST_LINES {
-            true => self.lines.push_back(line()),
-            false => self.omitted += 1,
+        if self.lines.len() < MOST_LINES {
+            self.lines.push_back(line())
+        } else {
+            self.omitted += 1
         }
     }
 

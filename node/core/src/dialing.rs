@@ -157,7 +157,7 @@ impl Dialing {
             }
             true
         });
-        let names = BTreeSet::from_iter(self.dials.values().map(|it| &it.target().name));
+        let names: BTreeSet<_> = self.dials.values().map(|it| &it.target().name).collect();
         self.load.set_nodes(names.len());
         self.outputs.set_limits(self.load.limits(now));
         for peer in Vec::from_iter(self.peers()) {
@@ -174,7 +174,7 @@ impl Dialing {
         self.review_rests(mesh.me(), now);
 
         self.unlinked = unlinked;
-        let unlinked = BTreeSet::from_iter(self.unlinked.iter().copied().map(Instance));
+        let unlinked: BTreeSet<_> = self.unlinked.iter().copied().map(Instance).collect();
         let is_dead = |it: &Instance| mesh.state_of(*it).standing() == Standing::Dead;
         let is_alive = |it: u64| mesh.is_live(Instance(it));
         let lacks_link =
@@ -222,9 +222,11 @@ impl Dialing {
     /// The peers whose dialed links should not wait for their next [`Rest::handle_tick`], unless
     /// they are awake. Call it after [`Dialing::review`].
     pub fn links_to_wake(&self, core: &Core) -> impl Iterator<Item = Instance> {
-        let resting = self.dials.iter().filter(|(_, dial)| dial.is_resting());
-        let peers = resting.map(|(peer, _)| *peer);
-        peers.filter(|peer| self.must_ping(*peer) || !self.may_rest(*peer, core))
+        self.dials
+            .iter()
+            .filter(|(_, dial)| dial.is_resting())
+            .map(|(peer, _)| *peer)
+            .filter(|peer| self.must_ping(*peer) || !self.may_rest(*peer, core))
     }
 
     /// Whether the link to `peer` has no unacked data, and nothing needs its pings.
@@ -390,8 +392,11 @@ impl Dialing {
 
         change(&mut dial, &mut self.outputs);
         let usable = || {
-            let usable = self.dials.iter().filter(|(_, it)| it.works_directly(now));
-            usable.map(|(relay, _)| *relay).collect()
+            self.dials
+                .iter()
+                .filter(|(_, it)| it.works_directly(now))
+                .map(|(relay, _)| *relay)
+                .collect()
         };
         let relays = Relays {
             usable: &usable,

@@ -363,8 +363,11 @@ impl Restored {
 impl Rows {
     /// The number of tasks in these rows, including dead letters.
     pub fn tasks(&self) -> usize {
-        let tasks = self.queues.values().flat_map(|it| &it.tasks);
-        tasks.filter(|it| it.1.is_some()).count()
+        self.queues
+            .values()
+            .flat_map(|it| &it.tasks)
+            .filter(|it| it.1.is_some())
+            .count()
     }
 
     /// The number of topics in these rows, including deleted topics.
@@ -423,14 +426,17 @@ impl Rows {
     }
 
     pub(crate) fn has_group_messages(&self) -> bool {
-        let mut queues = self.queues.iter();
-        queues.any(|(name, rows)| name.starts_with(GROUP) && !rows.tasks.is_empty())
+        self.queues
+            .iter()
+            .any(|(name, rows)| name.starts_with(GROUP) && !rows.tasks.is_empty())
     }
 
     /// Removes the queues that have these indexes when all queues in these rows are sorted by name.
     pub fn remove_queues(&mut self, positions: &BTreeSet<usize>) {
-        let queues = std::mem::take(&mut self.queues).into_iter().enumerate();
-        let left = queues.filter(|(position, _)| !positions.contains(position));
+        let left = std::mem::take(&mut self.queues)
+            .into_iter()
+            .enumerate()
+            .filter(|(position, _)| !positions.contains(position));
         self.queues = left.map(|(_, queue)| queue).collect();
     }
 

@@ -98,8 +98,11 @@ impl<'a> Endpoints<'a> {
 
     /// The texts that live nodes have announced and that begin with `start`, with `start` removed.
     pub fn announced(&self, start: &str) -> Vec<String> {
-        let all = self.router.announcements_under(start).into_iter();
-        let live = all.filter(|(node, _)| self.mesh.is_live(*node));
-        live.map(|(_, rest)| rest).collect()
+        self.router
+            .announcements_under(start)
+            .into_iter()
+            .filter(|(node, _)| self.mesh.is_live(*node))
+            .map(|(_, rest)| rest)
+            .collect()
     }
 }

@@ -210,8 +210,11 @@ impl Mesh {
         let standings = Standing::of_all(topology, &self.sites);
         let ring = &topology.ring;
         let standing = |peer: &Instance| standings.get(peer).copied().unwrap_or_default();
-        let live = standings.iter().filter(|it| *it.1 == Standing::Alive);
-        let live: HashSet<Instance> = live.map(|it| *it.0).collect();
+        let live: HashSet<Instance> = standings
+            .iter()
+            .filter(|it| *it.1 == Standing::Alive)
+            .map(|it| *it.0)
+            .collect();
         self.is_changed |= live != self.live;
         if !Arc::ptr_eq(ring, &self.ring) {
             self.note_ring(ring);
@@ -339,8 +342,10 @@ impl Mesh {
     /// The other processes that gossip lists and that have not left. Those reported dead are
     /// included, because they may still be running.
     pub(crate) fn current(&self) -> impl Iterator<Item = Instance> {
-        let current = self.standings.iter().filter(|it| it.1.is_current());
-        current.map(|it| *it.0)
+        self.standings
+            .iter()
+            .filter(|it| it.1.is_current())
+            .map(|it| *it.0)
     }
 
     /// Whether `node` is a live peer, or this node itself.
@@ -391,8 +396,11 @@ impl Mesh {
     /// pass them to gossip.
     pub fn broken_links(&self, now: Time) -> BTreeSet<u64> {
         let now = self.awake_time(now);
-        let broken = self.contacts.iter().filter(|it| it.1.lacks_link(now));
-        broken.map(|(peer, _)| peer.0).collect()
+        self.contacts
+            .iter()
+            .filter(|it| it.1.lacks_link(now))
+            .map(|(peer, _)| peer.0)
+            .collect()
     }
 
     /// When this node last learned through gossip that a peer suspected it of being dead.
@@ -437,8 +445,10 @@ impl Mesh {
     /// Whether some peer that is cut off from this node may still serve clients. A peer that has
     /// announced that nobody can link to it does not count, because it serves none.
     pub(crate) fn may_hide_clients(&self) -> bool {
-        let mut states = self.contacts.values().map(Contact::state);
-        states.any(|it| it.is_cut_off() && it.standing() != Standing::Unreachable)
+        self.contacts
+            .values()
+            .map(Contact::state)
+            .any(|it| it.is_cut_off() && it.standing() != Standing::Unreachable)
     }
 
     /// Whether the live nodes have all data, as [`Absences`] has last judged it.
@@ -449,9 +459,10 @@ impl Mesh {
     /// The coverage for followers and watchers. A complete answer would make them delete state, or
     /// void their cursors, so a node that is alone with `min-copies = 2` gives none.
     pub(crate) fn strict_coverage(&self) -> Coverage {
-        match self.is_in_doubt {
-            true => Coverage::Partial,
-            false => self.coverage,
+        if self.is_in_doubt {
+            Coverage::Partial
+        } else {
+            self.coverage
         }
     }
 

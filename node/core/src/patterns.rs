@@ -161,9 +161,11 @@ impl Patterns {
     }
 
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
-        let output = self.router.poll_output();
-        let output = output.or_else(|| self.queues.poll_output());
-        let output = output.or_else(|| self.values.poll_output());
+        let output = self
+            .router
+            .poll_output()
+            .or_else(|| self.queues.poll_output())
+            .or_else(|| self.values.poll_output());
         output.or_else(|| self.services.poll_output())
     }
 

@@ -209,8 +209,10 @@ impl Sessions {
     /// A hash of the instances of all members, including this node. By comparing it, two nodes
     /// check that they know the same members without exchanging lists.
     pub(crate) fn digest(&self, me: Instance) -> u64 {
-        let all = self.members().map(Peer::instance).chain([me]);
-        all.fold(0, |sum, it| sum.wrapping_add(mix(it.0)))
+        self.members()
+            .map(Peer::instance)
+            .chain([me])
+            .fold(0, |sum, it| sum.wrapping_add(mix(it.0)))
     }
 
     /// Lists all members except `requester`, for the answer to its greeting.
@@ -281,10 +283,9 @@ impl Sessions {
     /// The unacked messages to all peers whose link is up, or down only briefly. These peers will
     /// not treat the messages as old, as they would after a cut.
     pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
-        let linked = self
-            .iter()
-            .filter(|it| it.state().is_up() || it.state().is_linked());
-        linked.flat_map(Peer::unacked)
+        self.iter()
+            .filter(|it| it.state().is_up() || it.state().is_linked())
+            .flat_map(Peer::unacked)
     }
 
     /// The peers to which this node has a session, including those that gossip reports as dead and

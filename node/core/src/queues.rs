@@ -248,8 +248,12 @@ impl Queues {
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.enter(now);
         let context = &mut self.context;
-        let gone = context.mesh.live().difference(mesh.live());
-        let gone: Vec<Instance> = gone.copied().collect();
+        let gone: Vec<Instance> = context
+            .mesh
+            .live()
+            .difference(mesh.live())
+            .copied()
+            .collect();
         for node in &gone {
             for message in context.outbox.take_messages(*node) {
                 self.workers.note_lost(context, *node, &message);

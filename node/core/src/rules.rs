@@ -126,8 +126,12 @@ impl MeshRules {
 
     /// The topic prefixes for which any member's rule has `when-full = refuse`.
     pub(crate) fn protected(&self) -> Vec<Vec<u8>> {
-        let others = self.others.values().flat_map(|it| &it.flags.protected);
-        let all = BTreeSet::from_iter(others.chain(&self.own_flags.protected));
+        let all: BTreeSet<_> = self
+            .others
+            .values()
+            .flat_map(|it| &it.flags.protected)
+            .chain(&self.own_flags.protected)
+            .collect();
         all.into_iter().map(|it| it.clone().into_bytes()).collect()
     }
 
@@ -191,8 +195,12 @@ impl MeshRules {
         // node's. A present member sends its rules itself, but they could reach the peer later than
         // this node's last values that depend on them.
         let matters = |it: &&Known| it.until.is_some() || it.differs_from(&self.own);
-        let others = self.others.values().filter(matters);
-        let others = others.map(|it| it.rules.id).collect();
+        let others = self
+            .others
+            .values()
+            .filter(matters)
+            .map(|it| it.rules.id)
+            .collect();
         self.due.insert(peer, Due { own: true, others });
     }
 
@@ -277,7 +285,9 @@ impl MeshRules {
         // last values. So that rules cannot circulate, do so only if they have changed the merged
         // rules, or if they are the sender's own and differ from this node's.
         news.retain(|(_, is_first_hand)| *is_first_hand || has_changed);
-        news.into_iter().for_each(|(id, _)| self.relay(id));
+        for (id, _) in news {
+            self.relay(id);
+        }
         has_changed
     }
 
@@ -305,9 +315,12 @@ impl MeshRules {
         // Refuse rules with this node's own id. Also refuse rules from a process that is already
         // known under another member id, so that no process has two sets of rules here.
         rules.id != self.own.id
-            && all.all(|known| match known.id == rules.id {
-                true => replaces(known),
-                false => known.version.instance != rules.version.instance,
+            && all.all(|known| {
+                if known.id == rules.id {
+                    replaces(known)
+                } else {
+                    known.version.instance != rules.version.instance
+                }
             })
     }
 
@@ -331,7 +344,9 @@ impl MeshRules {
         // node may lack them. To save messages, only the oldest members forward rules that equal
         // their own.
         gone.retain(|id| self.is_among_oldest() || self.others[id].differs_from(&self.own));
-        gone.into_iter().for_each(|id| self.relay(id));
+        for id in gone {
+            self.relay(id);
+        }
 
         let count = self.others.len();
         let counts = |known: &Known| known.until.is_none_or(|until| now < until);
@@ -381,12 +396,20 @@ impl MeshRules {
         for due in self.due.values_mut() {
             due.others.retain(|id| self.others.contains_key(id));
         }
-        let all = self.others.values().map(|it| &it.rules).chain([&self.own]);
-        let distinct: BTreeSet<&[Topic]> = all.map(|it| &it.settings.topics[..]).collect();
+        let distinct: BTreeSet<&[Topic]> = self
+            .others
+            .values()
+            .map(|it| &it.rules)
+            .chain([&self.own])
+            .map(|it| &it.settings.topics[..])
+            .collect();
         let mut merged = merge::merge(&Vec::from_iter(distinct));
-        let others = self.others.values().map(|it| (&it.rules, &it.flags));
-        let members = others.chain([(&self.own, &self.own_flags)]);
-        let members = members.map(|(it, flags)| (&it.settings.topics[..], flags));
+        let members = self
+            .others
+            .values()
+            .map(|it| (&it.rules, &it.flags))
+            .chain([(&self.own, &self.own_flags)])
+            .map(|(it, flags)| (&it.settings.topics[..], flags));
         merge::merge_flags(&mut merged, &Vec::from_iter(members));
 
         let before = std::mem::replace(&mut self.merged, merged);

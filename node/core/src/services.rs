@@ -390,7 +390,8 @@ impl Services {
         }
         if let Some(rule) = rule {
             for read in self.reads.take_forbidden(client, &rule) {
-                (self.context).deny(client, &read.reply, Right::Subscribe, &read.topic);
+                self.context
+                    .deny(client, &read.reply, Right::Subscribe, &read.topic);
             }
         }
     }

@@ -281,7 +281,7 @@ impl Disk {
     /// Schedules the two messages about the state of this node's disk, `DiskNews` and `DiskStatus`,
     /// for all live peers.
     pub(crate) fn announce(&mut self, context: &mut Context, patterns: &Patterns) {
-        let mut peers = Vec::from_iter(context.mesh.live().iter().copied());
+        let mut peers: Vec<_> = context.mesh.live().iter().copied().collect();
         peers.sort_unstable();
         for peer in peers {
             self.send_status(context, patterns, peer);
@@ -369,9 +369,10 @@ impl Disk {
         };
 
         let paused_ms = self.horizon.clock(context.now).paused_ms;
-        Some(Carried::Mesh(match paused_ms > 0 {
-            true => Message::DiskWithPauses { status, paused_ms },
-            false => Message::Disk(status),
+        Some(Carried::Mesh(if paused_ms > 0 {
+            Message::DiskWithPauses { status, paused_ms }
+        } else {
+            Message::Disk(status)
         }))
     }
 
@@ -385,7 +386,9 @@ impl Disk {
         if let Some(storage) = &mut self.storage {
             storage.note_news(&context.mesh, from, &news, context.now);
         }
-        (context.mesh).handle_disk_short(from, !news.is_short.is_empty());
+        context
+            .mesh
+            .handle_disk_short(from, !news.is_short.is_empty());
         self.horizon.adopt(news.floor_ms, news.horizons);
         // If the peer's disk is full, tell it how much data this node has, so that it notices when
         // the mesh's data shrinks. Do not answer if this node's disk is full, too, because the two

@@ -222,16 +222,17 @@ impl<'a> Tunnels<'a> {
     /// serves now.
     pub(crate) fn handle_tick(&mut self) {
         self.state.offers.observe(self.router);
-        for peer in Vec::from_iter(self.state.outboxes.keys().copied()) {
+        for peer in self.state.outboxes.keys().copied().collect::<Vec<_>>() {
             self.check_sessions(peer);
         }
         let mut servers = BTreeMap::new();
         let moved = self.state.connections.iter().filter(|&(_, connection)| {
-            let server = servers.entry(connection.name());
-            let server = server.or_insert_with(|| self.server_of(connection.name()));
+            let server = servers
+                .entry(connection.name())
+                .or_insert_with(|| self.server_of(connection.name()));
             server.is_some_and(|server| server != connection.server())
         });
-        for id in Vec::from_iter(moved.map(|(id, _)| *id)) {
+        for id in moved.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.close(id, Some(MOVED));
         }
     }
@@ -263,7 +264,13 @@ impl<'a> Tunnels<'a> {
         };
         if has_ended {
             let ids = TunnelId(peer, TunnelEnd::MIN)..=TunnelId(peer, TunnelEnd::MAX);
-            for id in Vec::from_iter(self.state.connections.range(ids).map(|(id, _)| *id)) {
+            for id in self
+                .state
+                .connections
+                .range(ids)
+                .map(|(id, _)| *id)
+                .collect::<Vec<_>>()
+            {
                 self.close(id, Some(LOST));
             }
         }

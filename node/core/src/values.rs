@@ -240,8 +240,10 @@ impl LastValues {
         self.send_copies();
         // Send urgent messages before this node's ack as a replica. They say which records it has
         // refused, and without them the owner would take the ack to mean that all are stored.
-        let short = self.context.take_urgent(peer);
-        let short = short.or_else(|| self.replicas.take_ack(peer));
+        let short = self
+            .context
+            .take_urgent(peer)
+            .or_else(|| self.replicas.take_ack(peer));
         short.or_else(|| {
             let message = self.context.take_message(peer)?;
             self.owner.note_taken(peer, self.context.now);

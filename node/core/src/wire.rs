@@ -241,8 +241,12 @@ pub fn encode_carried(carried: &Carried, mut put: impl FnMut(Bytes)) -> usize {
         Carried::Request(it) => return body::encode(&(REQUEST, it), it.body().into_iter(), put),
         Carried::Queue(it) => return body::encode(&(QUEUE, it), it.bodies(), put),
         Carried::Values(it) => return body::encode(&(VALUES, it), it.bodies(), put),
-        Carried::Edge(it) => _ = body::encode(&(EDGE, it), [it].into_iter(), put),
-        Carried::Tunnel(it) => _ = body::encode(&(TUNNEL, it), it.body().into_iter(), put),
+        Carried::Edge(it) => {
+            body::encode(&(EDGE, it), [it].into_iter(), put);
+        }
+        Carried::Tunnel(it) => {
+            body::encode(&(TUNNEL, it), it.body().into_iter(), put);
+        }
     }
     0
 }
@@ -261,9 +265,9 @@ pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
         put_header(&mut start, false, body.iter().map(Bytes::len).sum());
     }
     put(Bytes::from(start));
-    body.into_iter()
-        .flatten()
-        .for_each(|bytes| put(bytes.clone()));
+    for bytes in body.into_iter().flatten() {
+        put(bytes.clone());
+    }
 }
 
 /// Decodes the first frame of the link message at `span` in `chunk`.

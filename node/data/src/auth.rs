@@ -68,10 +68,12 @@ impl Guard {
         let used = settings
             .keys
             .iter()
-            .map(|key| (key.public, AtomicU64::new(0)));
-        let used = used.collect();
-        let keys = settings.keys.iter();
-        let boxes = keys.map(|key| SecretBox::new(key.derive(FOR_GOSSIP)));
+            .map(|key| (key.public, AtomicU64::new(0)))
+            .collect();
+        let boxes = settings
+            .keys
+            .iter()
+            .map(|key| SecretBox::new(key.derive(FOR_GOSSIP)));
         let token_keys = settings.keys.iter().map(token_key);
 
         // If two rules have the same name, the first one applies.
@@ -108,8 +110,9 @@ impl Guard {
 
     /// When each key of the mesh was last used. An old key can be removed if it is no longer used.
     pub fn last_uses(&self) -> impl Iterator<Item = (PublicKey, u64)> {
-        let used = self.used.iter();
-        used.map(|(key, at)| (*key, at.load(Ordering::Relaxed)))
+        self.used
+            .iter()
+            .map(|(key, at)| (*key, at.load(Ordering::Relaxed)))
     }
 
     /// Whether the mesh has a key.
@@ -286,9 +289,10 @@ impl Guard {
     /// Decrypts a gossip packet if necessary. Returns its content, and whether it was encrypted.
     pub fn open(&self, packet: &[u8]) -> Result<(Bytes, bool), Closed> {
         if packet.first() != Some(&SEALED) {
-            return match self.takes_plain_nodes() {
-                true => Ok((Bytes::copy_from_slice(packet), false)),
-                false => Err(Closed::Plain),
+            return if self.takes_plain_nodes() {
+                Ok((Bytes::copy_from_slice(packet), false))
+            } else {
+                Err(Closed::Plain)
             };
         }
 

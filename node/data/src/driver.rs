@@ -402,8 +402,10 @@ impl Driver {
     /// The stages of a trace message at this node, in order.
     pub fn hops(&self, id: u64) -> Vec<(Hop, SystemTime)> {
         let hops = self.hops.borrow();
-        let those = hops.iter().filter(|it| it.id == id);
-        those.map(|it| (it.hop.clone(), it.at)).collect()
+        hops.iter()
+            .filter(|it| it.id == id)
+            .map(|it| (it.hop.clone(), it.at))
+            .collect()
     }
 
     fn wake_client(&self, id: ClientId, close: bool) {

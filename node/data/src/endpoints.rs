@@ -50,13 +50,17 @@ type Ended = watch::Receiver<()>;
 
 /// All endpoints in the settings, including the short forms `rep-port` and `pull-port`.
 pub fn wanted(config: &NodeConfig) -> Vec<Wanted> {
-    let long = config.endpoints.iter().cloned().map(|it| (it, false));
-    let all = long.chain(config.worker_ports().map(|it| (it, true)));
-    let wanted = all.map(|(endpoint, is_short_form)| Wanted {
-        endpoint,
-        is_short_form,
-    });
-    wanted.collect()
+    config
+        .endpoints
+        .iter()
+        .cloned()
+        .map(|it| (it, false))
+        .chain(config.worker_ports().map(|it| (it, true)))
+        .map(|(endpoint, is_short_form)| Wanted {
+            endpoint,
+            is_short_form,
+        })
+        .collect()
 }
 
 /// Starts and removes endpoints as the settings change. `bound` holds the listeners that are
@@ -81,8 +85,11 @@ pub(crate) async fn follow(
         let mut listeners = std::mem::take(&mut bound).into_iter();
         for (wanted, staying) in wanted.into_iter().zip(staying) {
             let listener = listeners.next().flatten();
-            let former = removed.iter().filter(|it| it.0 == wanted.endpoint.address);
-            let former = former.map(|it| it.1.clone()).collect();
+            let former = removed
+                .iter()
+                .filter(|it| it.0 == wanted.endpoint.address)
+                .map(|it| it.1.clone())
+                .collect();
             running
                 .push(staying.unwrap_or_else(|| Running::start(&driver, wanted, listener, former)));
         }
@@ -154,8 +161,9 @@ impl Running {
 
 /// Notes why an endpoint does not work. Each new reason is logged once.
 fn report_error(driver: &Driver, endpoint: &EndpointState, error: String) {
-    match endpoint.note_error(error.clone(), driver.now()) {
-        true => tracing::warn!(endpoint = %endpoint.config, error, "an endpoint is down"),
-        false => tracing::debug!(endpoint = %endpoint.config, error, "an endpoint is down"),
+    if endpoint.note_error(error.clone(), driver.now()) {
+        tracing::warn!(endpoint = %endpoint.config, error, "an endpoint is down")
+    } else {
+        tracing::debug!(endpoint = %endpoint.config, error, "an endpoint is down")
     }
 }

@@ -238,8 +238,9 @@ fn with_exact_cpu_time(
     mut families: Vec<prometheus::proto::MetricFamily>,
 ) -> Vec<prometheus::proto::MetricFamily> {
     let used = cpu_time().unwrap_or_default();
-    let cpu = families.iter_mut();
-    let cpu = cpu.filter(|it| it.name() == "process_cpu_seconds_total");
+    let cpu = families
+        .iter_mut()
+        .filter(|it| it.name() == "process_cpu_seconds_total");
     for metric in cpu.flat_map(|it| it.mut_metric()) {
         let mut counter = prometheus::proto::Counter::default();
         counter.set_value(used.as_secs_f64());

@@ -101,7 +101,10 @@ impl Refusals {
             first.is_some_and(|at| now.saturating_duration_since(*at) < within)
         };
         let all = self.lock();
-        Vec::from_iter(all.values().filter(is_current).map(|it| it.last.clone()))
+        all.values()
+            .filter(is_current)
+            .map(|it| it.last.clone())
+            .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(u8, String), Recent>> {

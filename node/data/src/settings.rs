@@ -221,17 +221,18 @@ impl NodeConfig {
         let common = (&self.cluster, limits, queues, rules);
         // Earlier releases lack these fields, so leave out their default values to get the same
         // hash.
-        let text = format!("{common:?}").replace(", absence: None", "");
-        let text = text.replace(", absence_without_acks: None", "");
-        let text = text.replace(", sets_in_flight: false", "");
-        let text = text.replace(", max_deadline: None", "");
-        let text = text.replace(&format!(", jobs: {:?}", JobRule::default()), "");
-        let text = text.replace(", warn_after: None", "");
-        let text = text.replace(", max_age: None", "");
-        let text = text.replace(", notifies_expiry: false", "");
-        let text = text.replace(", is_feed: false", "");
-        let text = text.replace(", is_removed: false", "");
-        let mut text = text.replace(", is_protected: false", "");
+        let mut text = format!("{common:?}")
+            .replace(", absence: None", "")
+            .replace(", absence_without_acks: None", "")
+            .replace(", sets_in_flight: false", "")
+            .replace(", max_deadline: None", "")
+            .replace(&format!(", jobs: {:?}", JobRule::default()), "")
+            .replace(", warn_after: None", "")
+            .replace(", max_age: None", "")
+            .replace(", notifies_expiry: false", "")
+            .replace(", is_feed: false", "")
+            .replace(", is_removed: false", "")
+            .replace(", is_protected: false", "");
         if self.min_copies > 1 {
             text += &format!(", min_copies: {}", self.min_copies);
         }
@@ -338,17 +339,25 @@ impl NodeConfig {
     }
 
     fn check_rules(&self) -> Result<(), ConfigError> {
-        let queues = self.queue_rules.iter();
-        let queues = queues.map(|rule| (&rule.prefix, rule.problem()));
+        let queues = self
+            .queue_rules
+            .iter()
+            .map(|rule| (&rule.prefix, rule.problem()));
         check_table("queue", queues.collect())?;
-        let topics = self.topic_rules.iter();
-        let topics = topics.map(|rule| (&rule.prefix, rule.problem()));
+        let topics = self
+            .topic_rules
+            .iter()
+            .map(|rule| (&rule.prefix, rule.problem()));
         check_table("topic", topics.collect())?;
-        let services = self.service_rules.iter();
-        let services = services.map(|rule| (&rule.name, rule.problem()));
+        let services = self
+            .service_rules
+            .iter()
+            .map(|rule| (&rule.name, rule.problem()));
         check_table("service", services.collect())?;
-        let queues = self.work_queue_rules.iter();
-        let queues = queues.map(|rule| (&rule.name, rule.problem()));
+        let queues = self
+            .work_queue_rules
+            .iter()
+            .map(|rule| (&rule.name, rule.problem()));
         check_table("work-queue", queues.collect())
     }
 
@@ -369,11 +378,12 @@ impl NodeConfig {
         }
 
         let to_seed = || {
-            let seeds = self.seeds.iter().filter_map(|it| it.to_socket_addrs().ok());
-            let mut sources = seeds
+            self.seeds
+                .iter()
+                .filter_map(|it| it.to_socket_addrs().ok())
                 .flatten()
-                .filter_map(|it| route::source(self.bind, Some(it)));
-            sources.find(|ip| !ip.is_loopback())
+                .filter_map(|it| route::source(self.bind, Some(it)))
+                .find(|ip| !ip.is_loopback())
         };
 
         let address = route::source(self.bind, None).or_else(to_seed);

@@ -70,7 +70,8 @@ impl Address {
             .is_err()
         {
             let late = || "the look-up of its name has no answer".into();
-            (self.found).send_modify(|it| _ = it.error.get_or_insert_with(late));
+            self.found
+                .send_modify(|it| _ = it.error.get_or_insert_with(late));
         }
 
         let found = found.borrow();
@@ -146,9 +147,10 @@ pub struct Start {
 impl Start {
     /// The candidates of a round without the target, which is the first or the last one.
     fn others_in<T>(self, all: &mut [T]) -> &mut [T] {
-        let split = match self.is_last {
-            true => all.split_last_mut(),
-            false => all.split_first_mut(),
+        let split = if self.is_last {
+            all.split_last_mut()
+        } else {
+            all.split_first_mut()
         };
         split.map(|it| it.1).unwrap_or_default()
     }
@@ -231,20 +233,22 @@ impl<T: Send + 'static> Round<T> {
     {
         while !self.steps.is_empty() || !self.running.is_empty() {
             match self.steps.pop_front() {
-                Some(Step::LookUp(index, address)) => drop(self.running.spawn(async move {
-                    let unknown = |why| Progress::Ended(Outcome::Unknown(why));
-                    let progress = address
-                        .sockets()
-                        .await
-                        .map_or_else(unknown, Progress::Found);
-                    (
-                        Target {
-                            index,
-                            socket: None,
-                        },
-                        progress,
-                    )
-                })),
+                Some(Step::LookUp(index, address)) => {
+                    self.running.spawn(async move {
+                        let unknown = |why| Progress::Ended(Outcome::Unknown(why));
+                        let progress = address
+                            .sockets()
+                            .await
+                            .map_or_else(unknown, Progress::Found);
+                        (
+                            Target {
+                                index,
+                                socket: None,
+                            },
+                            progress,
+                        )
+                    });
+                }
                 Some(Step::Open(target, has_choice)) => {
                     let attempt = open(target, has_choice);
                     self.running.spawn(async move {
@@ -295,18 +299,21 @@ mod tests {
     /// The ports in the order of a round that starts at port 1.
     async fn order(names: &[&[u16]], is_last: bool, offset: usize) -> Vec<u16> {
         let socket = |port: &u16| SocketAddr::from(([127, 0, 0, 1], *port));
-        let addresses = Vec::from_iter(names.iter().map(|ports| {
-            if let [port] = ports {
-                return Address::new(socket(port).to_string());
-            }
-            let address = Address::new("name".into());
-            address.found.send_replace(Found {
-                sockets: ports.iter().map(socket).collect(),
-                error: None,
-                is_pending: true,
-            });
-            address
-        }));
+        let addresses: Vec<_> = names
+            .iter()
+            .map(|ports| {
+                if let [port] = ports {
+                    return Address::new(socket(port).to_string());
+                }
+                let address = Address::new("name".into());
+                address.found.send_replace(Found {
+                    sockets: ports.iter().map(socket).collect(),
+                    error: None,
+                    is_pending: true,
+                });
+                address
+            })
+            .collect();
         let start = Start {
             target: Target {
                 index: 0,
@@ -341,7 +348,9 @@ mod tests {
         let sockets = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         for (address, known) in addresses.iter().zip([&[][..], &sockets]) {
             // No look-up begins beside one that is pending.
-            (address.found).send_modify(|it| (it.sockets, it.is_pending) = (known.to_vec(), true));
+            address
+                .found
+                .send_modify(|it| (it.sockets, it.is_pending) = (known.to_vec(), true));
         }
         let open = |target: Target, _| async move {
             if target.socket == Some(sockets[0]) {

@@ -84,11 +84,13 @@ pub fn check_signature(bytes: &[u8; SIGNATURE_BYTES]) -> Result<(), GreetingErro
 /// Checks a whole greeting and returns the minor version, 0 or 1, and the mechanism.
 pub fn check_greeting(bytes: &[u8; GREETING_BYTES]) -> Result<(u8, Mechanism), GreetingError> {
     let field = &bytes[12..32];
-    let mechanism = Mechanism::ALL.into_iter().find(|it| it.field() == field);
-    let mechanism = mechanism.ok_or_else(|| {
-        let name = field.split(|byte| *byte == 0).next();
-        GreetingError::Mechanism(crate::printable(name.unwrap_or_default()))
-    })?;
+    let mechanism = Mechanism::ALL
+        .into_iter()
+        .find(|it| it.field() == field)
+        .ok_or_else(|| {
+            let name = field.split(|byte| *byte == 0).next();
+            GreetingError::Mechanism(crate::printable(name.unwrap_or_default()))
+        })?;
     // A later major or minor version must be able to speak this one.
     let minor = if bytes[10] > 3 { 1 } else { bytes[11].min(1) };
     Ok((minor, mechanism))

@@ -141,9 +141,11 @@ pub fn public_key(text: &str) -> Result<PublicKey, KeyError> {
 
 /// The key behind this name, in ZPL (RFC 4). Editors may add a byte order mark and other line ends.
 fn value(text: &str, name: &'static str) -> Result<[u8; 32], KeyError> {
-    let lines = text.trim_start_matches('\u{feff}').lines();
-    let mut pairs = lines.filter_map(|line| line.split_once('='));
-    let found = pairs.find(|(key, _)| key.trim() == name);
+    let found = text
+        .trim_start_matches('\u{feff}')
+        .lines()
+        .filter_map(|line| line.split_once('='))
+        .find(|(key, _)| key.trim() == name);
     let (_, value) = found.ok_or(KeyError::Missing(name))?;
     decode(value.trim().trim_matches(['"', '\'']))
 }

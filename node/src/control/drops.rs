@@ -31,10 +31,12 @@ pub(super) fn counters(core: &Core) -> Vec<Counter> {
     let stats = core.router().stats();
     let disconnected = stats.became_slow[QueuePolicy::Disconnect as usize];
     // A subscriber that disconnects wants no more messages.
-    let reasons = DropReason::ALL.map(|it| it.1).into_iter();
-    let reasons = reasons.filter(|it| *it != DropReason::SubscriberGone);
-    let mut all =
-        Vec::from_iter(reasons.map(|it| counter(Cause::Message(it), stats.dropped[it as usize])));
+    let mut all: Vec<_> = DropReason::ALL
+        .map(|it| it.1)
+        .into_iter()
+        .filter(|it| *it != DropReason::SubscriberGone)
+        .map(|it| counter(Cause::Message(it), stats.dropped[it as usize]))
+        .collect();
     all.extend([
         counter(Cause::Disconnected, disconnected),
         counter(Cause::Evicted, core.values().stats().evicted),

@@ -82,14 +82,17 @@ impl Sources {
             counters: super::drops::counters(core),
             waiting_pushes: waiting_pushes(core.queues(), now),
             waiting_requests: late_requests(core.services(), requests),
-            refused_queues: Vec::from_iter(
-                core.queues()
-                    .refused()
-                    .take(SUBJECTS)
-                    .map(|it| text::of(it)),
-            ),
-            expired_groups: Vec::from_iter(core.router().expired_groups().map(text::of)),
-            early_ends: Vec::from_iter(early_ends.repeated(now).map(|it| (text::of(it.0), it.1))),
+            refused_queues: core
+                .queues()
+                .refused()
+                .take(SUBJECTS)
+                .map(|it| text::of(it))
+                .collect(),
+            expired_groups: core.router().expired_groups().map(text::of).collect(),
+            early_ends: early_ends
+                .repeated(now)
+                .map(|it| (text::of(it.0), it.1))
+                .collect(),
             failing: core.services().failing(now),
             denials,
             wildcard,
@@ -143,8 +146,11 @@ impl Sources {
             .sort_by_key(|it| std::cmp::Reverse(it.ready + it.dead));
 
         let links = self.links(view, peers);
-        let queues = self.queues.into_iter();
-        let queues = Vec::from_iter(queues.map(|it| describe(it, &shared.name, &names, self.now)));
+        let queues: Vec<_> = self
+            .queues
+            .into_iter()
+            .map(|it| describe(it, &shared.name, &names, self.now))
+            .collect();
         let drain = match overview.node.state.as_str() {
             "leaving" => shared.drain.report("leaving").await,
             _ => None,
@@ -183,7 +189,11 @@ impl Sources {
             unreturned: self.unreturned,
             is_alone: self.is_alone,
             needs_replica: self.needs_replica,
-            overdue_news: Vec::from_iter(self.overdue_news.iter().map(|it| name_in(&names, *it))),
+            overdue_news: self
+                .overdue_news
+                .iter()
+                .map(|it| name_in(&names, *it))
+                .collect(),
             slows_writes: self.slows_writes,
             drops_tombstones: self.drops_tombstones,
             values_without_rule: self.values_without_rule,
@@ -207,26 +217,34 @@ fn editions(view: &View) -> BTreeMap<u8, Vec<String>> {
         let names = editions.entry(member.edition()).or_default();
         names.push(member.name.clone());
     }
-    editions.values_mut().for_each(|it| it.sort());
+    for edition in editions.values_mut() {
+        edition.sort();
+    }
     editions
 }
 
 fn drops(queues: &Queues, now: Time) -> Vec<QueueDrops> {
     let of = |why| {
-        let all = queues.drops(why, now).into_iter();
-        all.map(move |(queue, count)| QueueDrops {
-            queue: text::of(&queue),
-            why,
-            count,
-        })
+        queues
+            .drops(why, now)
+            .into_iter()
+            .map(move |(queue, count)| QueueDrops {
+                queue: text::of(&queue),
+                why,
+                count,
+            })
     };
-    let all = of(DropReason::NoRoom).chain(of(DropReason::TooOld));
-    all.chain(of(DropReason::GroupBehind)).collect()
+    of(DropReason::NoRoom)
+        .chain(of(DropReason::TooOld))
+        .chain(of(DropReason::GroupBehind))
+        .collect()
 }
 
 fn waiting_pushes(queues: &Queues, now: Time) -> Vec<(String, Time)> {
-    let late = queues.waiting_pushes(now).filter(|it| it.1 >= LATE_AFTER);
-    let late = late.take(SUBJECTS);
+    let late = queues
+        .waiting_pushes(now)
+        .filter(|it| it.1 >= LATE_AFTER)
+        .take(SUBJECTS);
     late.map(|(queue, waited)| (text::of(queue), waited))
         .collect()
 }

@@ -82,8 +82,9 @@ mod tests {
     }
 
     fn totals(links: &LinkTotals) -> Vec<(&str, u64, u64)> {
-        let all = links.iter();
-        all.map(|(name, it)| (name, it.messages, it.sessions))
+        links
+            .iter()
+            .map(|(name, it)| (name, it.messages, it.sessions))
             .collect()
     }
 

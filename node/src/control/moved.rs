@@ -50,8 +50,12 @@ pub(super) fn report_view_change(events: &Events, old: &View, new: &View, me: No
 
     let gained: u64 = moved.gained.values().sum();
     let lost: u64 = moved.lost.values().sum();
-    let causes = moved.gained.keys().chain(moved.lost.keys());
-    let mut causes: Vec<&str> = causes.map(|cause| cause.name()).collect();
+    let mut causes: Vec<&str> = moved
+        .gained
+        .keys()
+        .chain(moved.lost.keys())
+        .map(|cause| cause.name())
+        .collect();
     causes.sort_unstable();
     causes.dedup();
 

@@ -90,9 +90,10 @@ const KEY_CHARS: usize = 8;
 
 fn without_chosen(text: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(text);
-    let lines = text.split_inclusive('\n');
-    let lines = lines.filter(|line| !CHOSEN.iter().any(|label| line.contains(label)));
-    lines.collect::<String>().into_bytes()
+    text.split_inclusive('\n')
+        .filter(|line| !CHOSEN.iter().any(|label| line.contains(label)))
+        .collect::<String>()
+        .into_bytes()
 }
 
 fn copy_node(shared: &Shared, metrics: &Metrics) {

@@ -107,17 +107,19 @@ async fn open_all(
     let mut reserved = VecDeque::new();
     while let Some(connection) = connections.recv().await {
         let is_tls = connection.is_tls;
-        let (handshakes, most): (&mut VecDeque<AbortHandle>, _) =
-            match connection.permit.is_reserved {
-                true => (&mut reserved, HTTP_PERMITS / 2),
-                false => (&mut ordinary, shared.web.max_connections.div_ceil(2)),
-            };
+        let (handshakes, most): (&mut VecDeque<AbortHandle>, _) = if connection.permit.is_reserved {
+            (&mut reserved, HTTP_PERMITS / 2)
+        } else {
+            (&mut ordinary, shared.web.max_connections.div_ceil(2))
+        };
         let shared = Arc::clone(&shared);
         let opened = opened.clone();
         let pass_on = async move {
             let peer = connection.stream.peer_addr().ok().map(canonical);
             match open(&shared, connection).await {
-                Ok(connection) => drop(opened.send(connection).await),
+                Ok(connection) => {
+                    let _ = opened.send(connection).await;
+                }
                 Err(error) if is_tls => {
                     let reason = CloseReason::Tls;
                     let peer = peer.map(tracing::field::display);
@@ -215,10 +217,11 @@ async fn acquire_permit(
     let used_at = |it: &Weak<Connection>| it.upgrade()?.slot_used_at();
     served.retain(|(it, _)| used_at(it).is_some());
     let mut free = pin!(Arc::clone(permits).acquire_owned());
-    let all = served
+    let Some((since, oldest)) = served
         .iter()
-        .filter_map(|it| Some((used_at(&it.0)?, &it.1)));
-    let Some((since, oldest)) = all.min_by_key(|it| it.0) else {
+        .filter_map(|it| Some((used_at(&it.0)?, &it.1)))
+        .min_by_key(|it| it.0)
+    else {
         return free.await.ok();
     };
     tokio::select! {

@@ -155,15 +155,18 @@ pub(super) fn is_for_messages(request: &Request) -> bool {
 
 /// The names and values in a query. A value can have any bytes, as `%ff` or as `\xff`.
 fn query(uri: &Uri) -> impl Iterator<Item = (&str, Vec<u8>)> {
-    let pairs = uri.query().unwrap_or_default().split('&');
-    pairs.filter(|it| !it.is_empty()).map(|pair| {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let value = Vec::from_iter(percent_decode_str(&value.replace('+', " ")));
-        (
-            name,
-            str::from_utf8(&value).map(text::bytes).unwrap_or(value),
-        )
-    })
+    uri.query()
+        .unwrap_or_default()
+        .split('&')
+        .filter(|it| !it.is_empty())
+        .map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let value = Vec::from_iter(percent_decode_str(&value.replace('+', " ")));
+            (
+                name,
+                str::from_utf8(&value).map(text::bytes).unwrap_or(value),
+            )
+        })
 }
 
 /// All values of a parameter in the query.

@@ -157,17 +157,23 @@ fn waiting_nodes(left: &Left, view: &View) -> Vec<report::DrainNode> {
     instances.sort_unstable();
     instances.dedup();
     let name = |nonce: u64| {
-        let mut members = view.membership.members.iter().map(|known| &known.member);
-        let member = members.find(|member| member.nonce == nonce);
+        let member = view
+            .membership
+            .members
+            .iter()
+            .map(|known| &known.member)
+            .find(|member| member.nonce == nonce);
         member.map_or_else(|| format!("{nonce:016x}"), |member| member.name.clone())
     };
     let amount = |amount: Option<&Amount>| amount.copied().unwrap_or_default();
-    let nodes = instances.into_iter().map(|instance| report::DrainNode {
-        name: name(instance.0),
-        undone: amount(left.undone.get(instance)),
-        unacked: amount(left.unacked.get(instance)),
-    });
-    nodes.collect()
+    instances
+        .into_iter()
+        .map(|instance| report::DrainNode {
+            name: name(instance.0),
+            undone: amount(left.undone.get(instance)),
+            unacked: amount(left.unacked.get(instance)),
+        })
+        .collect()
 }
 
 pub(super) fn abandoned(driver: &Driver) -> report::Abandoned {
@@ -219,8 +225,9 @@ pub(super) fn log_result(report: &report::Drain) {
 }
 
 fn by_reason(report: &report::Drain) -> String {
-    let reasons = report.dropped_messages.iter();
-    let reasons: Vec<String> = reasons
+    let reasons: Vec<String> = report
+        .dropped_messages
+        .iter()
         .map(|(name, count)| format!("{name} {count}"))
         .collect();
     reasons.join(", ")
@@ -330,8 +337,13 @@ pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances)
 
     let amount = |it: Amount| format!("{} ({})", counted(it.messages, "message"), size(it.bytes));
     let names = |of: fn(&report::DrainNode) -> Amount| {
-        let nodes = report.nodes.iter().filter(|node| of(node).messages > 0);
-        let names: Vec<&str> = nodes.map(|node| node.name.as_str()).take(NAMED).collect();
+        let names: Vec<&str> = report
+            .nodes
+            .iter()
+            .filter(|node| of(node).messages > 0)
+            .map(|node| node.name.as_str())
+            .take(NAMED)
+            .collect();
         names.join(", ")
     };
     let mut left = Vec::new();

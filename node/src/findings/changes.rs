@@ -26,7 +26,7 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
 
     // Match by cause, because one finding can turn into another, as when a suspect member becomes
     // dead.
-    let causes = BTreeSet::from_iter(before.iter().map(|it| (&it.check, &it.subject)));
+    let causes: BTreeSet<_> = before.iter().map(|it| (&it.check, &it.subject)).collect();
     // An OK lets the operator stop the next node. So a move counts until its node reports the end.
     let is_move = |it: &Finding| [DATA_MOVING.name, MOVE_STUCK.name].contains(&&*it.name);
     // For the same reason, a member counts as missing even if the first snapshot still had it.
@@ -48,8 +48,12 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
 fn count(mesh: &Mesh, wanted: u64) -> Option<Finding> {
     let living = living(mesh);
     let kind = [MEMBERS_TOO_MANY, MEMBERS_TOO_FEW][usize::from(living < wanted)];
-    let dead = mesh.members.iter().filter(|it| it.state == "dead");
-    let dead = Vec::from_iter(dead.map(|it| &*it.name));
+    let dead: Vec<_> = mesh
+        .members
+        .iter()
+        .filter(|it| it.state == "dead")
+        .map(|it| &*it.name)
+        .collect();
     let mut text = format!("{} instead of {wanted}", counted(living, "member"));
     if !dead.is_empty() {
         text += &format!(" (dead: {})", dead.join(" "));
@@ -75,7 +79,12 @@ pub fn between(first: &Mesh, second: &Mesh) -> Vec<Finding> {
             let before = first.queues.iter().find(|it| it.name == now.name);
             risen(before.map_or(0, |it| it.dead_total), now.dead_total) > 0
         };
-        let queues = Vec::from_iter(second.queues.iter().filter(has_new).map(|it| &it.name));
+        let queues: Vec<_> = second
+            .queues
+            .iter()
+            .filter(has_new)
+            .map(|it| &it.name)
+            .collect();
         let mut text = counted(count, "new dead letter");
         if !queues.is_empty() {
             text += &format!(" in {}", some_of(&queues));
@@ -83,7 +92,7 @@ pub fn between(first: &Mesh, second: &Mesh) -> Vec<Finding> {
         TASKS_DIED.found("", text)
     });
 
-    let mut found = Vec::from_iter(dropped.chain(died).map(|it| reported(second, it)));
+    let mut found: Vec<_> = dropped.chain(died).map(|it| reported(second, it)).collect();
     mute::apply(&second.mutes, &mut found);
     found
 }

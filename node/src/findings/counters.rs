@@ -73,9 +73,9 @@ const EXCUSED: &[(&str, &str)] = &[
 fn each_counter_has_a_finding_or_a_reason_for_having_none() {
     let counters = METRICS.iter().filter(|it| it.kind == Type::Counter);
     let short = |name: &'static str| name.strip_prefix("zmesh_")?.strip_suffix("_total");
-    let mut counters = Vec::from_iter(counters.map(|it| short(it.name).unwrap()));
+    let mut counters: Vec<_> = counters.map(|it| short(it.name).unwrap()).collect();
     let excused = EXCUSED.iter().flat_map(|it| it.1.split(' '));
-    let mut decided = Vec::from_iter(REPORTED.iter().map(|it| it.0).chain(excused));
+    let mut decided: Vec<_> = REPORTED.iter().map(|it| it.0).chain(excused).collect();
     counters.sort_unstable();
     decided.sort_unstable();
     assert_eq!(counters, decided);

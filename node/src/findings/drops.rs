@@ -97,12 +97,15 @@ impl DropHistory {
     }
 
     pub(crate) fn recent(&self, now: Time) -> Vec<RecentDrop> {
-        let recent = self.rises.iter().filter(|it| now < it.at + REPORTED_FOR);
-        Vec::from_iter(recent.map(|rise| RecentDrop {
-            counter: rise.counter.clone(),
-            count: rise.counter.total - rise.from,
-            ago: now.saturating_sub(rise.at),
-        }))
+        self.rises
+            .iter()
+            .filter(|it| now < it.at + REPORTED_FOR)
+            .map(|rise| RecentDrop {
+                counter: rise.counter.clone(),
+                count: rise.counter.total - rise.from,
+                ago: now.saturating_sub(rise.at),
+            })
+            .collect()
     }
 }
 

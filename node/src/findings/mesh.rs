@@ -53,8 +53,11 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
 fn remove_explained_pushes(found: &mut Vec<Finding>) {
     let is_cause = |name: &str| CAUSES_OF_WAITING_PUSHES.split('|').any(|it| it == name);
     let has_cause = found.iter().any(|it| !it.muted && is_cause(&it.name));
-    let full = found.iter().filter(|it| it.name == QUEUE_FULL.name);
-    let full = BTreeSet::from_iter(full.map(|it| it.subject.clone()));
+    let full: BTreeSet<_> = found
+        .iter()
+        .filter(|it| it.name == QUEUE_FULL.name)
+        .map(|it| it.subject.clone())
+        .collect();
     found.retain(|it| it.name != PUSHES_WAIT.name || !has_cause && !full.contains(&it.subject));
 }
 
@@ -113,7 +116,7 @@ fn of_released_node(mesh: &Mesh, overview: &Overview) -> Vec<Finding> {
         members: &mesh.members,
         differences: &mesh.differences,
         edges: &mesh.edges,
-        queues: &Vec::from_iter(own.cloned()),
+        queues: &own.cloned().collect::<Vec<_>>(),
         local: &local,
     })
 }
@@ -143,14 +146,18 @@ pub fn by_view(mesh: &Mesh) -> BTreeMap<&str, Vec<&str>> {
 
 fn silent(mesh: &Mesh) -> Vec<Finding> {
     let asker = &mesh.node;
-    let mut found = Vec::from_iter(mesh.nodes.iter().filter_map(|node| {
-        let text = format!(
-            "{} does not answer {asker}: {}",
-            node.name,
-            node.error.as_ref()?
-        );
-        Some(NODE_SILENT.found(&node.name, text))
-    }));
+    let mut found: Vec<_> = mesh
+        .nodes
+        .iter()
+        .filter_map(|node| {
+            let text = format!(
+                "{} does not answer {asker}: {}",
+                node.name,
+                node.error.as_ref()?
+            );
+            Some(NODE_SILENT.found(&node.name, text))
+        })
+        .collect();
     // One fault at the asking node is more likely than one at each of the others.
     if found.len() > 1 && found.len() + 1 == mesh.nodes.len() {
         let finding = NODE_SILENT.found(asker, format!("no member answers {asker}"));
@@ -166,7 +173,7 @@ fn not_ready(mesh: &Mesh) -> Option<Finding> {
 }
 
 fn views(mesh: &Mesh) -> Option<Finding> {
-    let sides = Vec::from_iter(by_view(mesh).values().map(|names| some_of(names)));
+    let sides: Vec<_> = by_view(mesh).values().map(|names| some_of(names)).collect();
     (sides.len() > 1)
         .then(|| VIEWS_DIFFER.found("", format!("views differ: {}", sides.join(" / "))))
 }
@@ -189,16 +196,18 @@ fn unattended(mesh: &Mesh, found: &[Finding]) -> Option<Finding> {
 }
 
 fn missing_uplink(mesh: &Mesh) -> Option<Finding> {
-    let has = BTreeSet::from_iter(overviews(mesh).map(|it| it.uplink.is_some()));
+    let has: BTreeSet<_> = overviews(mesh).map(|it| it.uplink.is_some()).collect();
     (has.len() > 1).then(|| UPLINK_MISSING.found("settings", "only some nodes have an uplink"))
 }
 
 /// The owners whose tasks or values fit now, but would not fit after the loss of another owner.
 fn no_room(mesh: &Mesh) -> Vec<Finding> {
     let is_owner = |name: &str| mesh.members.iter().any(|it| it.in_view && it.name == name);
-    let owners = Vec::from_iter(overviews(mesh).filter(|it| is_owner(&it.node.name)));
-    let tasks = Vec::from_iter(owners.iter().map(|it| it.tasks_bytes));
-    let values = Vec::from_iter(owners.iter().map(|it| it.kept.bytes));
+    let owners: Vec<_> = overviews(mesh)
+        .filter(|it| is_owner(&it.node.name))
+        .collect();
+    let tasks: Vec<_> = owners.iter().map(|it| it.tasks_bytes).collect();
+    let values: Vec<_> = owners.iter().map(|it| it.kept.bytes).collect();
     let found = owners.iter().enumerate().filter_map(|(index, owner)| {
         let name = &owner.node.name;
         let warn = |now: u64, later: u64, limit: u64, what: &str, setting: &str| {
@@ -232,8 +241,8 @@ fn no_room_on_disk(owners: &[&Overview], index: usize) -> Option<Finding> {
         return None;
     }
 
-    let tasks = Vec::from_iter(owners.iter().map(|it| it.tasks_bytes));
-    let values = Vec::from_iter(owners.iter().map(|it| it.kept.bytes));
+    let tasks: Vec<_> = owners.iter().map(|it| it.tasks_bytes).collect();
+    let values: Vec<_> = owners.iter().map(|it| it.kept.bytes).collect();
     let data = stored_tasks_after_a_loss(&tasks, index) + values_after_a_loss(&values, index);
     let needed = data.saturating_mul(DISK_BYTES_PER_BYTE);
     (needed > room).then(|| {
@@ -256,8 +265,13 @@ fn stored_tasks_after_a_loss(sizes: &[u64], index: usize) -> u64 {
 }
 
 fn fullest_other(sizes: &[u64], index: usize) -> u64 {
-    let others = sizes.iter().enumerate().filter(|it| it.0 != index);
-    others.map(|it| *it.1).max().unwrap_or(0)
+    sizes
+        .iter()
+        .enumerate()
+        .filter(|it| it.0 != index)
+        .map(|it| *it.1)
+        .max()
+        .unwrap_or(0)
 }
 
 /// The bytes of tasks that an owner would own after a loss, assuming that the tasks of the fullest

@@ -27,7 +27,7 @@ pub(crate) fn of_node(facts: Facts) -> Vec<Finding> {
         edges::findings,
     ];
 
-    let mut found = Vec::from_iter(parts.iter().flat_map(|it| it(facts)));
+    let mut found: Vec<_> = parts.iter().flat_map(|it| it(facts)).collect();
     mute::apply(&facts.local.configured.mutes, &mut found);
     sort(&mut found);
     let kinds = found.chunk_by(|a, b| a.name == b.name);
@@ -35,6 +35,8 @@ pub(crate) fn of_node(facts: Facts) -> Vec<Finding> {
         node: facts.name().into(),
         ..finding.clone()
     };
-    let cases = kinds.flat_map(|it| it.iter().take(MAX_CASES));
-    cases.map(reported).collect()
+    kinds
+        .flat_map(|it| it.iter().take(MAX_CASES))
+        .map(reported)
+        .collect()
 }

@@ -30,9 +30,10 @@ pub fn explain(member: &Member) -> Option<Explanation> {
         newer => (None, newer),
     };
 
-    let state = match member.in_view {
-        true => "owns data only because no other member can",
-        false => "is on standby",
+    let state = if member.in_view {
+        "owns data only because no other member can"
+    } else {
+        "is on standby"
     };
     let text = format!("{} {state}: {why}", member.name);
     Some(Explanation { text, kind })

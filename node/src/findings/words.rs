@@ -71,7 +71,12 @@ pub(super) fn duration(seconds: f64) -> String {
 /// A list of names, shortened to fit on a line.
 pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
     const SHOWN: usize = 5;
-    let shown = Vec::from_iter(names.iter().take(SHOWN).map(AsRef::as_ref)).join(" ");
+    let shown = names
+        .iter()
+        .take(SHOWN)
+        .map(AsRef::as_ref)
+        .collect::<Vec<_>>()
+        .join(" ");
     match names.len().saturating_sub(SHOWN) {
         0 => shown,
         more => format!("{shown} and {more} more"),
@@ -82,8 +87,9 @@ pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
 pub fn uplink_state(uplink: &Uplink) -> String {
     let online = uplink.hub_node.as_ref().map(|it| format!("online at {it}"));
     let error = uplink.last_error.as_ref().map(|it| format!(" ({it})"));
-    let messages = Some(uplink.backlog.messages).filter(|it| *it > 0);
-    let messages = messages.map(|it| format!("{}, ", counted(it, "message")));
+    let messages = Some(uplink.backlog.messages)
+        .filter(|it| *it > 0)
+        .map(|it| format!("{}, ", counted(it, "message")));
     let oldest = uplink.waiting.first().map(|it| format!("; {}", waited(it)));
     format!(
         "{} for {:.0} s, {}{} and {} wait{}{}",
@@ -115,7 +121,10 @@ pub fn waited(wait: &EdgeWait) -> String {
 
 /// What is left of a move, such as `1,200 tasks and 5 topics (1.3 MiB)`, once that is known.
 pub(super) fn left_of(moving: Move) -> Option<String> {
-    let counts = [(moving.tasks, "task"), (moving.topics, "topic")].into_iter();
-    let counts = Vec::from_iter(counts.filter(|it| it.0 > 0).map(|it| counted(it.0, it.1)));
+    let counts: Vec<_> = [(moving.tasks, "task"), (moving.topics, "topic")]
+        .into_iter()
+        .filter(|it| it.0 > 0)
+        .map(|it| counted(it.0, it.1))
+        .collect();
     (!counts.is_empty()).then(|| format!("{} ({})", counts.join(" and "), bytes(moving.bytes)))
 }

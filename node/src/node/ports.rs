@@ -14,9 +14,10 @@ use crate::settings::{ConfigError, Endpoint, EndpointAddress, NodeConfig, PlainC
 /// addresses.
 pub(super) fn supported(bind: IpAddr) -> IpAddr {
     let lacks_ipv6 = || Socket::new(Domain::IPV6, Type::STREAM, None).is_err();
-    match bind == Ipv6Addr::UNSPECIFIED && lacks_ipv6() {
-        true => Ipv4Addr::UNSPECIFIED.into(),
-        false => bind,
+    if bind == Ipv6Addr::UNSPECIFIED && lacks_ipv6() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        bind
     }
 }
 

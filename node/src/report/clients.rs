@@ -137,7 +137,12 @@ impl fmt::Display for Program {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let pid = (!self.pid.is_empty()).then(|| format!("pid {}", self.pid));
         let library = (!self.library.is_empty()).then(|| self.library.clone());
-        match Vec::from_iter(pid.into_iter().chain(library)).join(", ") {
+        match pid
+            .into_iter()
+            .chain(library)
+            .collect::<Vec<_>>()
+            .join(", ")
+        {
             details if details.is_empty() => write!(out, "{}", self.name),
             details => write!(out, "{} ({details})", self.name),
         }

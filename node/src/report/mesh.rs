@@ -116,8 +116,10 @@ impl Latency {
     /// values.
     pub fn quantile_us(&self, earlier: &Self, part: f64) -> Option<u64> {
         let before = |index: usize| earlier.counts.get(index).copied().unwrap_or(0);
-        let counts = self.counts.iter().enumerate();
-        let counts: Vec<u64> = counts
+        let counts: Vec<u64> = self
+            .counts
+            .iter()
+            .enumerate()
             .map(|(index, count)| count.saturating_sub(before(index)))
             .collect();
         let all: u64 = counts.iter().sum();

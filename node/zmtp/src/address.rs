@@ -133,7 +133,9 @@ mod tests {
         for hops in [vec![], vec![[0; 5]], vec![[0, 1, 2, 3, 4], [0; 5]]] {
             for name in [&b""[..], b"7", b"\0\0\0\0\0\0", b"\x01"] {
                 let mut address = Address::NONE;
-                hops.iter().for_each(|it| address.push(*it));
+                for hop in hops.iter() {
+                    address.push(*hop);
+                }
                 let joined = address.join(name);
                 assert_eq!(Address::split(&joined), (address, name));
             }

@@ -118,12 +118,13 @@ impl Passing {
             }
 
             let end = body + frame.length as usize;
-            return Ok(Some(match end <= buffer.len() {
-                true => Item::Command {
+            return Ok(Some(if end <= buffer.len() {
+                Item::Command {
                     body: body..end,
                     end,
-                },
-                false => Item::Incomplete { need: end - *at },
+                }
+            } else {
+                Item::Incomplete { need: end - *at }
             }));
         }
     }
@@ -144,8 +145,9 @@ mod tests {
         let message = message(bodies);
         let Excess { head, span, .. } = Excess::of(&message, 0, FrameError::TooLarge, LIMITS);
         assert_eq!(span.range(), 0..head.len());
-        let bodies = frames(&head, span.range()).map(|(_, body)| head[body].to_vec());
-        let bodies: Vec<Vec<u8>> = bodies.collect();
+        let bodies: Vec<Vec<u8>> = frames(&head, span.range())
+            .map(|(_, body)| head[body].to_vec())
+            .collect();
         assert_eq!(span.topic(&head), bodies[0]);
         (bodies, span.frames)
     }

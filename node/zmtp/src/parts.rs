@@ -76,8 +76,9 @@ impl<'a> Parts<'a> {
             return;
         };
         self.count += parts.len() as u32;
-        let parts = parts.iter();
-        let parts = parts.map(|it| (start, first.start + it.start..first.start + it.end));
+        let parts = parts
+            .iter()
+            .map(|it| (start, first.start + it.start..first.start + it.end));
         self.offsets.splice(1..1, parts);
     }
 }

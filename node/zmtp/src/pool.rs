@@ -74,8 +74,12 @@ impl Pool {
 
     fn reuse(&mut self, bytes: usize) -> Option<BytesMut> {
         let capacity = capacity_for(bytes);
-        let fitting = self.buffers.iter_mut().enumerate();
-        let mut tried = fitting.filter(|it| it.1.capacity == capacity).take(TRIED);
+        let mut tried = self
+            .buffers
+            .iter_mut()
+            .enumerate()
+            .filter(|it| it.1.capacity == capacity)
+            .take(TRIED);
         let at = tried.find_map(|(at, it)| it.handle.try_reclaim(capacity).then_some(at))?;
         self.remove(at)
     }

@@ -13,9 +13,10 @@ pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
 }
 
 fn table(report: &Connections) -> String {
-    match report.endpoints.is_empty() {
-        true => clients(report),
-        false => format!("{}\n\n{}", clients(report), endpoints(&report.endpoints)),
+    if report.endpoints.is_empty() {
+        clients(report)
+    } else {
+        format!("{}\n\n{}", clients(report), endpoints(&report.endpoints))
     }
 }
 
@@ -97,12 +98,13 @@ fn note(connection: &Connection) -> String {
     });
 
     let stuck = connection.stuck_for_seconds;
-    let full = full.chain(stuck.map(|it| format!("stuck for {}", age(it))));
-    let full = full.chain(
-        connection
-            .late_by_seconds()
-            .map(|it| format!("{} behind", age(it))),
-    );
+    let full = full
+        .chain(stuck.map(|it| format!("stuck for {}", age(it))))
+        .chain(
+            connection
+                .late_by_seconds()
+                .map(|it| format!("{} behind", age(it))),
+        );
     let dropped = connection.seconds_since_drop;
     let dropped = dropped.map(|seconds| format!("last drop {} ago", age(seconds)));
     let held = connection.paused.then(|| "throttled".to_string());
@@ -113,15 +115,18 @@ fn note(connection: &Connection) -> String {
         format!("denied: {count} × {right}{names}")
     });
 
-    let program = connection.program.iter().map(ToString::to_string);
-    let name = program.chain(connection.client.clone());
-    let standing = connection
-        .name
+    let name = connection
+        .program
         .iter()
-        .map(|name| match connection.delivers {
-            true => format!("{name}: active"),
-            false => format!("{name}: passive"),
-        });
+        .map(ToString::to_string)
+        .chain(connection.client.clone());
+    let standing = connection.name.iter().map(|name| {
+        if connection.delivers {
+            format!("{name}: active")
+        } else {
+            format!("{name}: passive")
+        }
+    });
 
     let endpoint = connection
         .endpoint
@@ -148,9 +153,10 @@ fn roles(connection: &Connection) -> impl Iterator<Item = String> {
         ("subscribes to", &connection.prefixes),
         ("follows", &connection.follows),
     ];
-    let roles = all.into_iter().filter(|it| !it.1.is_empty());
-    let roles = roles.map(|(verb, names)| format!("{verb} {}", quoted(names)));
-    roles.chain(connection.truncated.then(|| "and more".into()))
+    all.into_iter()
+        .filter(|it| !it.1.is_empty())
+        .map(|(verb, names)| format!("{verb} {}", quoted(names)))
+        .chain(connection.truncated.then(|| "and more".into()))
 }
 
 /// Names in quotes, because they may be empty or contain commas.

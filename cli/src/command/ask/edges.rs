@@ -48,7 +48,10 @@ fn table(report: &Edges) -> String {
         let lines = [state]
             .into_iter()
             .chain(uplink.waiting.iter().skip(1).map(waited));
-        return Vec::from_iter(lines.map(|it| printable(&it))).join("\n");
+        return lines
+            .map(|it| printable(&it))
+            .collect::<Vec<_>>()
+            .join("\n");
     }
     if report.edges.is_empty() {
         return "there are no edges: start one with `zmesh node --uplink HOST:PORT`".into();
@@ -85,13 +88,16 @@ fn table(report: &Edges) -> String {
             edge.backlog.messages,
         ];
 
-        let oldest = edge.waiting.first().map(|wait| {
-            [
-                age(wait.seconds),
-                format!("{}: {} for the {}", wait.reason, wait.kind, wait.to),
-            ]
-        });
-        let oldest = oldest.unwrap_or_default();
+        let oldest = edge
+            .waiting
+            .first()
+            .map(|wait| {
+                [
+                    age(wait.seconds),
+                    format!("{}: {} for the {}", wait.reason, wait.kind, wait.to),
+                ]
+            })
+            .unwrap_or_default();
         table.row(texts.into_iter().chain(counts.map(thousands)).chain(oldest));
     }
 

@@ -12,9 +12,10 @@ pub(crate) fn run(args: &OwnerArgs) -> Result<Outcome> {
 }
 
 fn lines(report: &Owner) -> String {
-    let successors = match report.successors.is_empty() {
-        true => "none".into(),
-        false => report.successors.join(", "),
+    let successors = if report.successors.is_empty() {
+        "none".into()
+    } else {
+        report.successors.join(", ")
     };
     let shown = format!(
         "topic       {}\npartition   {}\nowner       {}\nsuccessors  {successors}",

@@ -162,11 +162,12 @@ fn all(args: &AskArgs) -> Result<(Queues, Missing)> {
 /// Names the queues of the group with this name, if there is one.
 fn hint_at_group(report: &Queues, name: &str) {
     let start = format!("$group.{name} ");
-    let queues = report
+    let queues: Vec<_> = report
         .queues
         .iter()
-        .filter(|it| it.name.starts_with(&start));
-    let queues = Vec::from_iter(queues.map(|it| format!("'{}'", printable(&it.name))));
+        .filter(|it| it.name.starts_with(&start))
+        .map(|it| format!("'{}'", printable(&it.name)))
+        .collect();
     if !queues.is_empty() {
         let name = printable(name);
         let queues = queues.join(" or ");
@@ -189,7 +190,9 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
                 "the queue of a group has its prefix behind a space: '$group.{group} PREFIX', or \
                  '$group.{group} ' if it has all topics"
             )),
-            None if !absent.is_empty() => _ = absent.report(),
+            None if !absent.is_empty() => {
+                absent.report();
+            }
             None if !report.silent.is_empty() => {
                 let silent = printable(&report.silent.join(", "));
                 bail!("no answer from {silent}, which may have the queue {name}: ask again");
@@ -301,9 +304,10 @@ fn disks(queue: &Queue) -> String {
 }
 
 fn table(report: &Queues) -> String {
-    let mut text = match report.queues.is_empty() {
-        true => "no work queues: a PUSH socket sends [queue, body…]".into(),
-        false => rows(&report.queues),
+    let mut text = if report.queues.is_empty() {
+        "no work queues: a PUSH socket sends [queue, body…]".into()
+    } else {
+        rows(&report.queues)
     };
     // Scripts that read the table do not expect this line.
     let is_in_memory = report.queues.iter().map(|it| it.disks).max() == Some(0);

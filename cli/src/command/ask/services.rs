@@ -37,11 +37,10 @@ pub(crate) fn run(args: &ServicesArgs) -> Result<Outcome> {
 }
 
 fn table(report: &Services) -> String {
-    let mut text = match report.services.is_empty() {
-        true => {
-            "there are no services: a worker registers with [$zmesh.serve, service, credit]".into()
-        }
-        false => rows(&report.services),
+    let mut text = if report.services.is_empty() {
+        "there are no services: a worker registers with [$zmesh.serve, service, credit]".into()
+    } else {
+        rows(&report.services)
     };
     if !report.silent.is_empty() {
         let silent = report.silent.join(", ");
@@ -84,9 +83,12 @@ fn rows(services: &[Service]) -> String {
 
 /// Failed requests, by error code.
 fn failed(service: &Service) -> String {
-    let failed = service.failed_total.iter();
-    let failed = failed.map(|(code, count)| format!("{} {code}", thousands(*count)));
-    failed.collect::<Vec<_>>().join(", ")
+    service
+        .failed_total
+        .iter()
+        .map(|(code, count)| format!("{} {code}", thousands(*count)))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[cfg(test)]

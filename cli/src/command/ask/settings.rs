@@ -25,9 +25,10 @@ pub(super) fn print(args: &AskArgs, subject: Subject<'_>) -> Result<Outcome> {
         let owner = printable(&owner);
         format!("the owner {owner} does not show its settings: it must be 0.2.3 or later")
     })?;
-    output::print(&match args.json {
-        true => serde_json::to_string(&settings)?,
-        false => table(&settings),
+    output::print(&if args.json {
+        serde_json::to_string(&settings)?
+    } else {
+        table(&settings)
     })?;
     Ok(Outcome::Done)
 }

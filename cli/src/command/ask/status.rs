@@ -65,10 +65,10 @@ fn lines(report: &Node) -> String {
         ("in flight", bytes(report.undone_bytes)),
     ];
 
-    let lines = rows
-        .iter()
-        .map(|(name, value)| format!("{name:<11} {}", printable(value)));
-    lines.collect::<Vec<_>>().join("\n")
+    rows.iter()
+        .map(|(name, value)| format!("{name:<11} {}", printable(value)))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 fn encryption(report: &Node) -> String {
@@ -105,9 +105,10 @@ fn by_reason(counts: &BTreeMap<String, u64>) -> String {
         .filter(|(_, count)| **count > 0)
         .map(|(reason, count)| format!("{reason} {}", thousands(*count)))
         .collect();
-    match reasons.is_empty() {
-        true => thousands(sum),
-        false => format!("{} ({})", thousands(sum), reasons.join(", ")),
+    if reasons.is_empty() {
+        thousands(sum)
+    } else {
+        format!("{} ({})", thousands(sum), reasons.join(", "))
     }
 }
 

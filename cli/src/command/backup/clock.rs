@@ -38,8 +38,13 @@ fn own() -> Duration {
 
 /// The lower and the upper median.
 fn medians(plan: &BackupPlan, own: Duration) -> [Duration; 2] {
-    let nodes = plan.nodes.iter().filter_map(|it| it.wall_ms);
-    let mut all = Vec::from_iter(nodes.map(Duration::from_millis).chain([own]));
+    let mut all: Vec<_> = plan
+        .nodes
+        .iter()
+        .filter_map(|it| it.wall_ms)
+        .map(Duration::from_millis)
+        .chain([own])
+        .collect();
     all.sort_unstable();
     [all[(all.len() - 1) / 2], all[all.len() / 2]]
 }

@@ -56,7 +56,10 @@ fn selects(wanted: &str, queue: &[u8]) -> bool {
 
 fn list<'a>(mut queues: impl Iterator<Item = &'a [u8]>) -> String {
     let first = queues.by_ref().take(SHOWN);
-    let names = Vec::from_iter(first.map(|it| format!("'{}'", printable_bytes(it)))).join(", ");
+    let names = first
+        .map(|it| format!("'{}'", printable_bytes(it)))
+        .collect::<Vec<_>>()
+        .join(", ");
     match queues.count() {
         0 if names.is_empty() => "none".into(),
         0 => names,

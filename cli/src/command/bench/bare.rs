@@ -91,9 +91,10 @@ impl Socket {
     pub(super) fn wait(&mut self, time: Duration) -> Result<bool> {
         self.flush()?;
         let before = self.stream.read_timeout()?;
-        match time.is_zero() {
-            true => self.stream.set_nonblocking(true)?,
-            false => self.stream.set_read_timeout(Some(time))?,
+        if time.is_zero() {
+            self.stream.set_nonblocking(true)?
+        } else {
+            self.stream.set_read_timeout(Some(time))?
         }
         let message = self.peek();
         self.stream.set_nonblocking(false)?;

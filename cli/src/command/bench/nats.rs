@@ -233,8 +233,10 @@ impl Subscriber {
         let mut words = line.trim_ascii_end().split(|byte| *byte == b' ');
         words.next();
         let is_probe = words.next().is_some_and(|subject| subject.ends_with(PROBE));
-        let length = words.next_back().and_then(number);
-        let length = length.ok_or(ErrorKind::InvalidData)?;
+        let length = words
+            .next_back()
+            .and_then(number)
+            .ok_or(ErrorKind::InvalidData)?;
         let start = self.rest.start + end + 1;
         if self.rest.end < start + length + 2 {
             return Ok(None);

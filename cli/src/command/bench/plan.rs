@@ -80,9 +80,10 @@ impl Plan {
     /// Number of different subscriptions. Message `n` matches subscription `n % subscriptions`,
     /// and subscriber `n` has that subscription.
     pub(super) fn subscriptions(&self) -> usize {
-        match self.topic_per_subscriber {
-            true => self.subscribers,
-            false => 1,
+        if self.topic_per_subscriber {
+            self.subscribers
+        } else {
+            1
         }
     }
 
@@ -106,9 +107,10 @@ impl Plan {
     /// The number of messages that have reached all their subscribers, from the number that each
     /// subscriber has received.
     pub(super) fn delivered(&self, received: impl Iterator<Item = u64>) -> u64 {
-        match self.topic_per_subscriber {
-            true => received.sum(),
-            false => received.min().unwrap_or(0),
+        if self.topic_per_subscriber {
+            received.sum()
+        } else {
+            received.min().unwrap_or(0)
         }
     }
 }

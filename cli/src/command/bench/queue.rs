@@ -144,9 +144,10 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
             more = rest.get_more();
         }
 
-        match id.contains(&b'.') {
-            true => marked += 1,
-            false => first += 1,
+        if id.contains(&b'.') {
+            marked += 1
+        } else {
+            first += 1
         }
         worker.send(&b"$zmesh.done"[..], zmq::SNDMORE)?;
         worker.send(&id[..], 0)?;
@@ -193,9 +194,10 @@ fn encrypted(
             && let Some(received) = program.within(plan.timeout, worker.receive())
             && let Some((task, ack)) = received?
         {
-            match task.redelivered {
-                true => marked += 1,
-                false => first += 1,
+            if task.redelivered {
+                marked += 1
+            } else {
+                first += 1
             }
             ack.done();
         }

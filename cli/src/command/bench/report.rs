@@ -171,8 +171,11 @@ impl Report {
 
     fn ratios(&self) -> Vec<Ratio> {
         let medians = |name: &str| {
-            let mut paths = self.throughput.iter().zip(&self.latency);
-            let (rate, late) = paths.find(|it| it.0.path.to_string() == name)?;
+            let (rate, late) = self
+                .throughput
+                .iter()
+                .zip(&self.latency)
+                .find(|it| it.0.path.to_string() == name)?;
             let is_measured = !rate.runs.is_empty() && !late.runs.is_empty();
             is_measured.then(|| (rate.speed().median, late.spread(|run| run.p50_us).median))
         };

@@ -152,13 +152,14 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
         paths.push(Path::Bare { from, to });
     }
     let systems = Systems::of(&paths);
-    let mut subjects = Vec::from_iter(paths.iter().map(Subject::Path));
+    let mut subjects: Vec<_> = paths.iter().map(Subject::Path).collect();
     subjects.push(Subject::Proxy);
     let systems = systems.with_proxy();
     let results = measure(plan, &subjects)?;
-    Ok(match as_json {
-        true => results.json(plan, &systems).to_string(),
-        false => results.text(plan, &systems),
+    Ok(if as_json {
+        results.json(plan, &systems).to_string()
+    } else {
+        results.text(plan, &systems)
     })
 }
 
@@ -280,8 +281,9 @@ fn ask(plan: &Plan, requester: &mut impl Requester) -> Result<Run> {
         if answered == warm_up {
             start = Instant::now();
         } else if answered > warm_up {
-            let since = sent.get(number as usize);
-            let since = since.context("an answer to no request")?;
+            let since = sent
+                .get(number as usize)
+                .context("an answer to no request")?;
             times.push(since.elapsed().as_secs_f64() * 1e6);
         }
     }

@@ -23,9 +23,10 @@ pub(super) fn describe(plan: &Plan) -> Option<String> {
     let name = |node| Some(ask::<Node>(node, "node", &[])?.name);
     let to: Vec<String> = to.iter().map(name).collect::<Option<_>>()?;
     let is_ordered = explain.nodes.iter().any(|node| node.order == "topic");
-    let owner = match is_ordered {
-        true => format!(" → {} (owner of {topic})", printable(&explain.owner)),
-        false => String::new(),
+    let owner = if is_ordered {
+        format!(" → {} (owner of {topic})", printable(&explain.owner))
+    } else {
+        String::new()
     };
     Some(format!("{}{owner} → {}", from.name, to.join(", ")))
 }

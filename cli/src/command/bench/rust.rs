@@ -16,9 +16,10 @@ use crate::access;
 
 /// The options for a node. Those that the bench starts have no key.
 pub(super) fn options(node: SocketAddr, is_encrypted: bool, timeout: Duration) -> Options {
-    match is_encrypted {
-        true => access::options(node.to_string()).timeout(timeout),
-        false => Options::new(node.to_string()).timeout(timeout),
+    if is_encrypted {
+        access::options(node.to_string()).timeout(timeout)
+    } else {
+        Options::new(node.to_string()).timeout(timeout)
     }
 }
 
@@ -84,8 +85,11 @@ impl Subscriber {
 
     pub(super) fn wait(&mut self, time: Duration) -> Result<bool> {
         if !self.is_unread {
-            let next = self.subscription.receive().now_or_never();
-            let next = next.or_else(|| self.program.within(time, self.subscription.receive()));
+            let next = self
+                .subscription
+                .receive()
+                .now_or_never()
+                .or_else(|| self.program.within(time, self.subscription.receive()));
             self.last = next.transpose()?.flatten();
             self.is_unread = self.last.is_some();
         }

@@ -89,9 +89,10 @@ impl Started {
         std::fs::write(&settings, "jetstream { sync_interval: always }\n")?;
         let mut check = Command::new("nats-server");
         check.args(["-t", "-c"]).arg(&settings);
-        match check.output().is_ok_and(|it| it.status.success()) {
-            true => self.jetstream(folder, Some(&settings)),
-            false => Ok(None),
+        if check.output().is_ok_and(|it| it.status.success()) {
+            self.jetstream(folder, Some(&settings))
+        } else {
+            Ok(None)
         }
     }
 
@@ -102,12 +103,13 @@ impl Started {
         settings: Option<&Path>,
     ) -> Result<Option<SocketAddr>> {
         // Each server must know the routes before it starts.
-        let free = (0..6).map(|_| TcpListener::bind("127.0.0.1:0"));
-        let free = free.collect::<Result<Vec<_>, _>>()?.into_iter();
-        let free = free
+        let free = (0..6)
+            .map(|_| TcpListener::bind("127.0.0.1:0"))
+            .collect::<Result<Vec<_>, _>>()?
+            .into_iter()
             .map(|it| it.local_addr())
             .collect::<Result<Vec<_>, _>>()?;
-        let routes = Vec::from_iter(free[3..].iter().map(|it| format!("nats://{it}")));
+        let routes: Vec<_> = free[3..].iter().map(|it| format!("nats://{it}")).collect();
         for (client, route) in free.iter().zip(&routes) {
             let mut command = Command::new("nats-server");
             let port = client.port().to_string();

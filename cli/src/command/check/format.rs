@@ -159,9 +159,10 @@ pub(super) fn nagios(checked: &Checked) -> String {
     // A `|` in a name would start the performance data.
     let summary = printable(&summary).replace('|', "/");
     let line = format!("ZMESH {} - {summary}", checked.level.status());
-    match performance.is_empty() {
-        true => line,
-        false => format!("{line} | {}", performance.join(" ")),
+    if performance.is_empty() {
+        line
+    } else {
+        format!("{line} | {}", performance.join(" "))
     }
 }
 
@@ -175,9 +176,10 @@ fn well(mesh: &Mesh) -> String {
 fn line(findings: &[Finding]) -> String {
     let mut remedies = BTreeSet::new();
     let texts = findings.iter().take(MAX_FINDINGS).map(|finding| {
-        match !finding.muted && remedies.insert(&finding.remedy) {
-            true => format!("{} ({})", finding.text, finding.remedy),
-            false => finding.text.clone(),
+        if !finding.muted && remedies.insert(&finding.remedy) {
+            format!("{} ({})", finding.text, finding.remedy)
+        } else {
+            finding.text.clone()
         }
     });
     let more = findings.len().saturating_sub(MAX_FINDINGS);
@@ -226,8 +228,12 @@ pub(super) fn prometheus(checked: &Checked) -> String {
 /// The worst level of one check. If the node did not respond, the levels of all checks but the
 /// first are unknown.
 fn level_of(checked: &Checked, check: &str) -> Level {
-    let findings = checked.findings.iter().filter(|it| it.check == check);
-    let worst = findings.map(|it| it.level).max_by_key(|level| level.code());
+    let worst = checked
+        .findings
+        .iter()
+        .filter(|it| it.check == check)
+        .map(|it| it.level)
+        .max_by_key(|level| level.code());
     worst.unwrap_or(match checked.mesh {
         Some(_) => Level::Minor,
         None => Level::Unknown,
@@ -265,7 +271,7 @@ pub(super) fn json(checked: &Checked) -> Result<String> {
 /// All findings that exist.
 pub(super) fn catalogue(is_json: bool) -> Result<String> {
     if is_json {
-        let entries = Vec::from_iter(KINDS.iter().map(|it| it.entry()));
+        let entries: Vec<_> = KINDS.iter().map(|it| it.entry()).collect();
         return Ok(serde_json::to_string(&json!({ "findings": entries }))?);
     }
     let mut table = Table::new(&["FINDING", "LEVEL", "ALERT", "MEANING"].map(|it| (it, Left)));

@@ -234,9 +234,10 @@ fn spawn(work: impl FnOnce() + Send + 'static) -> Result<()> {
 }
 
 fn prefix(number: usize, name: &str) -> String {
-    match output::stderr_has_colour() {
-        true => format!("\x1b[{}m{name}\x1b[0m │ ", COLOURS[number % COLOURS.len()]),
-        false => format!("{name} | "),
+    if output::stderr_has_colour() {
+        format!("\x1b[{}m{name}\x1b[0m │ ", COLOURS[number % COLOURS.len()])
+    } else {
+        format!("{name} | ")
     }
 }
 
@@ -260,7 +261,9 @@ impl Lines {
     fn watch(&self, stdout: impl Read) {
         each_line(stdout, |line| match Ready::parse(line) {
             // The receiver exists as long as the mesh; after that nothing needs the event.
-            Some(ready) => drop(self.events.send(Event::Ready(self.number, ready))),
+            Some(ready) => {
+                let _ = self.events.send(Event::Ready(self.number, ready));
+            }
             None => stderr::print(&format!("{}{line}", self.prefix)),
         });
         drop(self.events.send(Event::Ended(self.number)));

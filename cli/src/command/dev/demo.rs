@@ -99,9 +99,10 @@ async fn reply(order: Frames) -> Result<String, Failure> {
 }
 
 async fn finish(order: Task) -> Result<(), Failure> {
-    match last_text(&order.body).contains(HALTED) && !order.redelivered {
-        true => Err(Failure::reject("trading is halted")),
-        false => Ok(()),
+    if last_text(&order.body).contains(HALTED) && !order.redelivered {
+        Err(Failure::reject("trading is halted"))
+    } else {
+        Ok(())
     }
 }
 

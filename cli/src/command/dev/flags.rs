@@ -164,11 +164,12 @@ impl Flags {
         let port = |address: &String| address.rsplit_once(':')?.1.parse().ok();
         let ports = [&node.client, &node.gossip, &node.link].map(|it| port(it).unwrap_or(0));
         // All others are seeds, because any of them may be down by then.
-        let seeds = all
+        let seeds: Vec<&str> = all
             .iter()
             .take(self.members)
-            .filter(|other| other.name != node.name && !node.name.starts_with(EDGE));
-        let seeds: Vec<&str> = seeds.map(|other| &*other.gossip).collect();
+            .filter(|other| other.name != node.name && !node.name.starts_with(EDGE))
+            .map(|other| &*other.gossip)
+            .collect();
         let mut words = without_withheld_variables();
         words.push("node".into());
         words.extend(self.of_node(&node.name, ports, &seeds));
@@ -231,9 +232,10 @@ fn inherited_settings() -> Vec<String> {
             continue;
         };
         let value = value.to_string_lossy();
-        let values = match setting.repeated {
-            true => value.split(',').map(str::trim).collect(),
-            false => vec![&*value],
+        let values = if setting.repeated {
+            value.split(',').map(str::trim).collect()
+        } else {
+            vec![&*value]
         };
         flags.extend(values.iter().map(|it| format!("--{}={it}", setting.name)));
     }

@@ -82,11 +82,16 @@ fn shared_publishers(mesh: &Mesh) -> Vec<Finding> {
 
 /// The nodes that take messages of a publisher which another node takes too.
 fn doubling_nodes<'a>(connected: &[(&'a str, &Endpoint)]) -> Vec<&'a str> {
-    let doubling = connected.iter().filter(|(name, one)| {
-        let mut others = connected.iter().filter(|(other, _)| other != name);
-        others.any(|(_, other)| !alternate(one, other) && overlap(one, other))
-    });
-    let names: BTreeSet<&str> = doubling.map(|(name, _)| *name).collect();
+    let names: BTreeSet<&str> = connected
+        .iter()
+        .filter(|(name, one)| {
+            connected
+                .iter()
+                .filter(|(other, _)| other != name)
+                .any(|(_, other)| !alternate(one, other) && overlap(one, other))
+        })
+        .map(|(name, _)| *name)
+        .collect();
     names.into_iter().collect()
 }
 

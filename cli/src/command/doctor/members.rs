@@ -53,16 +53,19 @@ fn differ<'a>(values: impl Iterator<Item = (&'a str, String)>) -> Option<String>
     for (name, value) in values {
         by_value.entry(value).or_default().push(name);
     }
-    let sides = by_value.iter();
-    let sides: Vec<String> = sides
+    let sides: Vec<String> = by_value
+        .iter()
         .map(|(value, names)| format!("{}: {value}", names.join(" ")))
         .collect();
     (sides.len() > 1).then(|| sides.join(" / "))
 }
 
 fn nodes(survey: &Survey) -> impl Iterator<Item = &zmesh_node::report::current::Node> {
-    let overviews = survey.mesh.nodes.iter();
-    overviews.filter_map(|node| Some(&node.overview.as_ref()?.node))
+    survey
+        .mesh
+        .nodes
+        .iter()
+        .filter_map(|node| Some(&node.overview.as_ref()?.node))
 }
 
 /// Other members may have found a node whose own seeds are silent.
@@ -108,7 +111,7 @@ fn clocks(survey: &Survey) -> Option<Finding> {
     let (last, least) = known.iter().min_by_key(|(_, ahead)| ahead)?;
     let (first, most) = known.iter().max_by_key(|(_, ahead)| ahead)?;
     // The clock that is further from the median is wrong. This machine's breaks a tie.
-    let mut all = Vec::from_iter(known.iter().map(|(_, ahead)| *ahead));
+    let mut all: Vec<_> = known.iter().map(|(_, ahead)| *ahead).collect();
     all.extend(known.len().is_multiple_of(2).then_some(0));
     all.sort_unstable();
 
@@ -116,9 +119,10 @@ fn clocks(survey: &Survey) -> Option<Finding> {
     let apart = most - least;
     (apart >= APART).then(|| {
         Finding::new(
-            match median - least > most - median {
-                true => format!("the clock of {last} is {apart} s behind that of {first}"),
-                false => format!("the clock of {first} is {apart} s ahead of that of {last}"),
+            if median - least > most - median {
+                format!("the clock of {last} is {apart} s behind that of {first}")
+            } else {
+                format!("the clock of {first} is {apart} s ahead of that of {last}")
             },
             "the mesh works, but the times of events and traces cannot be compared: use NTP",
         )

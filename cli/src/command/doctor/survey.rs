@@ -119,9 +119,11 @@ impl Survey {
 
     /// The number of connection attempts between members.
     pub(super) fn attempts(&self) -> usize {
-        let reaches = self.reaches.iter();
-        let reaches = reaches.filter_map(|(_, reach)| reach.as_ref().ok());
-        reaches.map(|reach| reach.attempts.len()).sum()
+        self.reaches
+            .iter()
+            .filter_map(|(_, reach)| reach.as_ref().ok())
+            .map(|reach| reach.attempts.len())
+            .sum()
     }
 }
 
@@ -160,8 +162,11 @@ fn of_member(mesh: &Mesh, node: &zmesh_node::report::current::MeshNode) -> (Stri
 fn reach(node: &Address, advertised: &Node, seen: &Seen) -> Result<Reach> {
     let through = read_reach(node, &[("node", &seen.name)]);
     through.or_else(|error| {
-        let client = advertised.client.parse().ok();
-        let client = client.filter(|_| seen.metrics.is_some());
+        let client = advertised
+            .client
+            .parse()
+            .ok()
+            .filter(|_| seen.metrics.is_some());
         let direct = client.and_then(|client| read_reach(&client, &[]).ok());
         direct.ok_or(error)
     })

@@ -65,8 +65,12 @@ fn tried(survey: &Survey) -> BTreeMap<Target, Tried> {
             };
             let attempts = all.entry(target).or_default();
             match &attempt.error {
-                None => drop(attempts.reached.insert(reach.node.clone())),
-                Some(error) => drop(attempts.failed.insert(reach.node.clone(), error.clone())),
+                None => {
+                    attempts.reached.insert(reach.node.clone());
+                }
+                Some(error) => {
+                    attempts.failed.insert(reach.node.clone(), error.clone());
+                }
             }
         }
     }
@@ -86,8 +90,10 @@ fn between(target: &Target, attempts: &Tried, all: &BTreeMap<Target, Tried>) -> 
         failed.join(", "),
         errors.join("; ")
     );
-    let mut same_peer = all.iter().filter(|(other, _)| other.peer == target.peer);
-    let no_port = same_peer.all(|(_, attempts)| attempts.reached.is_empty());
+    let no_port = all
+        .iter()
+        .filter(|(other, _)| other.peer == target.peer)
+        .all(|(_, attempts)| attempts.reached.is_empty());
     Finding::new(text, remedy(target, attempts, &errors.join(" "), no_port))
 }
 

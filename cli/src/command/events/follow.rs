@@ -80,12 +80,13 @@ impl MemberPoller {
         let members = self.members();
         if members.is_none() != self.missed {
             self.missed = !self.missed;
-            match self.missed {
-                true => stderr::print(&format!(
+            if self.missed {
+                stderr::print(&format!(
                     "no node answers at {}: waiting for it",
                     self.first
-                )),
-                false => stderr::print(&format!("{} answers again", self.first)),
+                ))
+            } else {
+                stderr::print(&format!("{} answers again", self.first))
             }
         }
 
@@ -114,8 +115,11 @@ impl MemberPoller {
         if let Some(members) = members_of(&self.first) {
             return Some((members, true));
         }
-        let mut others = self.known.keys().filter(|_| self.mesh);
-        let other = others.find_map(|client| members_of(&client.parse().ok()?));
+        let other = self
+            .known
+            .keys()
+            .filter(|_| self.mesh)
+            .find_map(|client| members_of(&client.parse().ok()?));
         other.map(|members| (members, false))
     }
 
@@ -123,19 +127,27 @@ impl MemberPoller {
         // A dead member may return with the same address, so its connection stays until the mesh
         // forgets the member.
         let wanted = |client: &String| {
-            let mut members = members.members.iter();
-            members.any(|it| it.client == *client && it.state != "left")
+            members
+                .members
+                .iter()
+                .any(|it| it.client == *client && it.state != "left")
         };
-        let gone = self.known.keys().filter(|client| !wanted(client));
-        let gone: Vec<String> = gone.cloned().collect();
+        let gone: Vec<String> = self
+            .known
+            .keys()
+            .filter(|client| !wanted(client))
+            .cloned()
+            .collect();
         for client in gone {
             if let Some(task) = self.known.remove(&client).flatten() {
                 task.abort();
             }
         }
 
-        let living = members.members.iter();
-        let living = living.filter(|it| ["alive", "suspect"].contains(&it.state.as_str()));
+        let living = members
+            .members
+            .iter()
+            .filter(|it| ["alive", "suspect"].contains(&it.state.as_str()));
         for member in living.take(REMEMBERED) {
             if self.known.contains_key(&member.client) {
                 continue;

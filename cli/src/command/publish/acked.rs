@@ -53,7 +53,9 @@ impl<'a> Acked<'a> {
             }
         };
 
-        let publishing = (self.client).publish_with(&self.args.topic, payload, &options);
+        let publishing = self
+            .client
+            .publish_with(&self.args.topic, payload, &options);
         let line = match client::wait(publishing) {
             Ok(receivers) => match self.args.json {
                 true => serde_json::json!({ "id": id, "receivers": receivers }).to_string(),

@@ -62,9 +62,10 @@ pub(super) fn run(args: &PullArgs, command: &str, worker: &Worker) -> Result<Out
 /// Runs the command until it has ended. `None` if its time limit ends it.
 fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option<Ended>> {
     let body = task.body.to_vec();
-    let input = match args.raw {
-        true => body.concat(),
-        false => [body.join(&b'\n'), b"\n".into()].concat(),
+    let input = if args.raw {
+        body.concat()
+    } else {
+        [body.join(&b'\n'), b"\n".into()].concat()
     };
     let variables = [
         ("TASK_ID", printable_bytes(ack.id())),

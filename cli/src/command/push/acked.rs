@@ -97,9 +97,10 @@ impl<'a> Pusher<'a> {
         let sent = self.send_window();
         // A task without an id has a line, too, so that the lines match those of the input.
         for id in std::mem::take(&mut self.ids).into_values() {
-            output::print(&match self.args.json {
-                true => serde_json::json!({ "id": id }).to_string(),
-                false => printable(&id.unwrap_or_default()),
+            output::print(&if self.args.json {
+                serde_json::json!({ "id": id }).to_string()
+            } else {
+                printable(&id.unwrap_or_default())
             })?;
         }
         sent
@@ -177,9 +178,10 @@ async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, Pushed) {
     }
     let queue = &args.queue;
     let body = &task.1;
-    let pushed = match args.track {
-        true => client.push_tracked(queue, body, &options).await,
-        false => client.push_with(queue, body, &options).await.map(|()| None),
+    let pushed = if args.track {
+        client.push_tracked(queue, body, &options).await
+    } else {
+        client.push_with(queue, body, &options).await.map(|()| None)
     };
     (task, pushed)
 }

@@ -67,21 +67,23 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
         }
     }
 
-    Ok(match args.count.is_some() && left > 0 {
-        true => Outcome::Negative,
-        false => Outcome::Done,
+    Ok(if args.count.is_some() && left > 0 {
+        Outcome::Negative
+    } else {
+        Outcome::Done
     })
 }
 
 /// The topic was accepted before, so a refused read is usually due to the saved cursor.
 fn explain(error: Error, path: &Path) -> anyhow::Error {
-    match error.kind() == ErrorKind::BadRequest && error.text().contains("cursor is damaged") {
-        true => anyhow!(
+    if error.kind() == ErrorKind::BadRequest && error.text().contains("cursor is damaged") {
+        anyhow!(
             "the cursor in {} is damaged, or belongs to another topic: name another file, or \
              delete it to begin with the oldest message",
             path.display()
-        ),
-        false => client::reason(error),
+        )
+    } else {
+        client::reason(error)
     }
 }
 

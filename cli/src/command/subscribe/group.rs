@@ -16,9 +16,10 @@ const CREDIT: u64 = 100;
 /// Prints messages, and acknowledges each with `done` after printing it.
 pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
     let count = args.count.unwrap_or(u64::MAX);
-    let source = match args.sticky {
-        true => Source::sticky_group(prefixes(args), group),
-        false => Source::group(prefixes(args), group),
+    let source = if args.sticky {
+        Source::sticky_group(prefixes(args), group)
+    } else {
+        Source::group(prefixes(args), group)
     };
     let worker = worker::connect(
         &args.target,

@@ -63,7 +63,13 @@ fn trouble(app: &App) -> Vec<Line<'static>> {
         return Vec::new();
     };
 
-    let mut lines = Vec::from_iter(history.now.missing.as_deref().map(red));
+    let mut lines: Vec<_> = history
+        .now
+        .missing
+        .as_deref()
+        .map(red)
+        .into_iter()
+        .collect();
     lines.extend(
         history
             .findings()
@@ -92,9 +98,10 @@ fn tabs(app: &App) -> Line<'static> {
             _ => section.name().into(),
         };
         let text = format!(" {} {} ", number + 1, printable(&name));
-        spans.push(match section == app.section {
-            true => Span::styled(text, Style::new().add_modifier(Modifier::REVERSED)),
-            false => Span::styled(text, dim()),
+        spans.push(if section == app.section {
+            Span::styled(text, Style::new().add_modifier(Modifier::REVERSED))
+        } else {
+            Span::styled(text, dim())
         });
     }
     Line::from(spans)
@@ -122,8 +129,13 @@ fn table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
     });
 
     let widths = (0..columns.len()).map(|column| {
-        let cells = grid.rows.iter().map(|row| shown(&row[column].text));
-        let longest = cells.map(|text| text.chars().count()).max().unwrap_or(0);
+        let longest = grid
+            .rows
+            .iter()
+            .map(|row| shown(&row[column].text))
+            .map(|text| text.chars().count())
+            .max()
+            .unwrap_or(0);
         let title = columns[column].0.len() + usize::from(column == sorted);
         Constraint::Length(longest.max(title).min(WIDEST) as u16)
     });

@@ -181,9 +181,10 @@ impl Cell {
 fn trimmed(shown: &str) -> String {
     let unit = shown.find(|c: char| c != '.' && !c.is_ascii_digit());
     let (number, unit) = shown.split_at(unit.unwrap_or(shown.len()));
-    let number = match number.contains('.') {
-        true => number.trim_end_matches('0').trim_end_matches('.'),
-        false => number,
+    let number = if number.contains('.') {
+        number.trim_end_matches('0').trim_end_matches('.')
+    } else {
+        number
     };
     format!("{number}{unit}")
 }
@@ -230,14 +231,17 @@ fn nodes(history: &History) -> Vec<Vec<Cell>> {
     let members = sample.mesh.members.iter();
     let rows = members.map(|member| {
         let name = member.name.as_str();
-        let silent = sample.mesh.nodes.iter();
-        let silent = silent
+        let silent = sample
+            .mesh
+            .nodes
+            .iter()
             .filter(|it| it.error.is_some())
             .any(|it| it.name == name);
         let Some(overview) = sample.overview(name) else {
-            let state = match silent && member.state == "alive" {
-                true => "silent",
-                false => &member.state,
+            let state = if silent && member.state == "alive" {
+                "silent"
+            } else {
+                &member.state
             };
             let mut row = vec![Cell::text(name), Cell::text(state)];
             row.resize(Section::Nodes.columns().len(), Cell::text(""));
@@ -275,12 +279,17 @@ fn nodes(history: &History) -> Vec<Vec<Cell>> {
 }
 
 fn links(history: &History) -> Vec<Vec<Cell>> {
-    let before = history.before.as_ref();
-    let before = before.filter(|it| it.node == history.now.node);
-    let before = before.and_then(|it| it.links.as_ref());
+    let before = history
+        .before
+        .as_ref()
+        .filter(|it| it.node == history.now.node)
+        .and_then(|it| it.links.as_ref());
     let earlier = |peer: &str, counter: fn(&Link) -> u64| {
-        let mut links = before?.links.iter();
-        links.find(|link| link.peer == peer).map(counter)
+        before?
+            .links
+            .iter()
+            .find(|link| link.peer == peer)
+            .map(counter)
     };
     let now = history.now.links.iter().flat_map(|it| &it.links);
     let rows = now.map(|link| {
@@ -316,12 +325,17 @@ fn topics(history: &History) -> Vec<Vec<Cell>> {
 }
 
 fn clients(history: &History) -> Vec<Vec<Cell>> {
-    let before = history.before.as_ref();
-    let before = before.filter(|it| it.node == history.now.node);
-    let before = before.and_then(|it| it.clients.as_ref());
+    let before = history
+        .before
+        .as_ref()
+        .filter(|it| it.node == history.now.node)
+        .and_then(|it| it.clients.as_ref());
     let earlier = |id: u64, counter: fn(&Connection) -> u64| {
-        let mut clients = before?.connections.iter();
-        clients.find(|client| client.id == id).map(counter)
+        before?
+            .connections
+            .iter()
+            .find(|client| client.id == id)
+            .map(counter)
     };
     let now = history.now.clients.iter().flat_map(|it| &it.connections);
     let rows = now.map(|client| {
@@ -458,8 +472,9 @@ mod tests {
         grid.sort(column, reverse);
         let columns = section.columns().len();
         assert!(grid.rows.iter().all(|row| row.len() == columns));
-        let rows = grid.rows.into_iter();
-        rows.map(|row| row.into_iter().map(|cell| cell.text).collect())
+        grid.rows
+            .into_iter()
+            .map(|row| row.into_iter().map(|cell| cell.text).collect())
             .collect()
     }
 

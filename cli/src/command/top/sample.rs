@@ -83,8 +83,10 @@ impl Sample {
     }
 
     pub(super) fn overviews(&self) -> impl Iterator<Item = &Overview> {
-        let nodes = self.mesh.nodes.iter();
-        nodes.filter_map(|node| node.overview.as_ref())
+        self.mesh
+            .nodes
+            .iter()
+            .filter_map(|node| node.overview.as_ref())
     }
 
     pub(super) fn overview(&self, name: &str) -> Option<&Overview> {
@@ -149,15 +151,22 @@ impl History {
 }
 
 pub(super) fn dropped(overview: &Overview) -> u64 {
-    let counts = overview.node.dropped_messages.values();
-    counts.fold(0, |sum, count| sum.saturating_add(*count))
+    overview
+        .node
+        .dropped_messages
+        .values()
+        .fold(0, |sum, count| sum.saturating_add(*count))
 }
 
 /// Completed requests of a node's clients.
 pub(super) fn requests(overview: &Overview) -> u64 {
     let requests = &overview.requests;
-    let counts = requests.answered.counts.iter();
-    counts.chain(requests.failed_total.values()).sum()
+    requests
+        .answered
+        .counts
+        .iter()
+        .chain(requests.failed_total.values())
+        .sum()
 }
 
 /// The node whose last values take most of their memory, and how much of it. `None` if there are no
@@ -201,8 +210,10 @@ pub(super) fn headline(history: &History) -> String {
         number => format!("{number} VIEWS"),
     };
     let sum = |counter: fn(&Overview) -> u64| {
-        let rates = mesh.nodes.iter();
-        let rates = rates.filter_map(|node| history.node_rate(&node.name, counter));
+        let rates = mesh
+            .nodes
+            .iter()
+            .filter_map(|node| history.node_rate(&node.name, counter));
         short(rates.sum())
     };
     let tasks: u64 = sample.overviews().map(|it| it.tasks.ready).sum();

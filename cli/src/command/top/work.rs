@@ -26,8 +26,9 @@ pub(super) fn queues(history: &History) -> Vec<Vec<Cell>> {
     let before = history.before.as_ref().map(|it| &it.mesh.queues);
     let earlier = |queue: &Queue| {
         // The new owner of a queue that has moved counts from zero.
-        let mut all = before?.iter();
-        let same = all.find(|it| it.name == queue.name && it.owner == queue.owner);
+        let same = before?
+            .iter()
+            .find(|it| it.name == queue.name && it.owner == queue.owner);
         same.map(|it| it.done_total)
     };
 

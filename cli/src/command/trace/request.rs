@@ -35,16 +35,20 @@ pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
         output::print(&text(&report))?;
     }
 
-    Ok(match report.steps.is_empty() {
-        true => Outcome::Negative,
-        false => Outcome::Done,
+    Ok(if report.steps.is_empty() {
+        Outcome::Negative
+    } else {
+        Outcome::Done
     })
 }
 
 fn text(report: &RequestTrace) -> String {
     let mut table = Table::new(&[("AFTER", Right), ("NODE", Left), ("STEP", Left), ("", Left)]);
-    let start = report.steps.iter().find(|step| step.what == "asked");
-    let start = start.map_or(0, |step| step.at_us);
+    let start = report
+        .steps
+        .iter()
+        .find(|step| step.what == "asked")
+        .map_or(0, |step| step.at_us);
     for step in &report.steps {
         let after = match step.at_us.checked_sub(start) {
             Some(after) => format!("{} µs", thousands(after)),

@@ -88,9 +88,10 @@ impl Context {
 
     /// Picks the members for a search, or `None` if there were too many searches recently.
     pub(crate) fn pick_for_search(&mut self, except: &[NodeId]) -> Option<Vec<NodeId>> {
-        let width = match self.now < self.overloaded_until && self.table.live().len() > SMALL_MESH {
-            true => OVERLOADED_SEARCH_WIDTH,
-            false => SEARCH_WIDTH,
+        let width = if self.now < self.overloaded_until && self.table.live().len() > SMALL_MESH {
+            OVERLOADED_SEARCH_WIDTH
+        } else {
+            SEARCH_WIDTH
         };
         let chosen = self.pick(width, except);
         if !chosen.is_empty() {

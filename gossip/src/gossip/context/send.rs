@@ -136,7 +136,9 @@ impl Context {
             records.push(entry.aged(self.now));
         }
 
-        forgotten.into_iter().for_each(|id| self.rumors.remove(id));
+        for id in forgotten {
+            self.rumors.remove(id);
+        }
         let limit = self.retransmit_limit();
         for record in &records {
             self.rumors.note_sent(record.id, limit);

@@ -68,9 +68,13 @@ impl Context {
 
     /// Whether so many members are suspect that a network partition is more likely.
     pub(crate) fn looks_partitioned(&self) -> bool {
-        let suspects = self.table.suspects().iter();
-        let suspicions = suspects.filter_map(|&id| self.table.get(id)?.suspicion);
-        let silent = suspicions.filter(Suspicion::is_silent).count();
+        let silent = self
+            .table
+            .suspects()
+            .iter()
+            .filter_map(|&id| self.table.get(id)?.suspicion)
+            .filter(Suspicion::is_silent)
+            .count();
         silent >= PARTITION_SUSPECTS
             && silent * 100 > self.table.live().len() * self.config.partition_percent
     }

@@ -49,8 +49,9 @@ impl Page {
             let cursor = self.end.clone();
             return Some(Entry { message, cursor });
         }
-        let cursor = str::from_utf8(self.messages.get(0)?).unwrap_or_default();
-        let cursor = cursor.into();
+        let cursor = str::from_utf8(self.messages.get(0)?)
+            .unwrap_or_default()
+            .into();
         let count = self.messages.number(1) as usize;
         let message = Some(Message(self.messages.take(count.saturating_add(2)).skip(2)));
         Some(Entry { message, cursor })

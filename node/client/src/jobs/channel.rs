@@ -52,9 +52,10 @@ impl Channel {
         if outbox.notice() != Notice::Leaving {
             (registration.leaving.iter()).for_each(|it| drop(outbox.send(it)));
         }
-        self.standing = match outbox.has_notices() && outbox.send(&(SYNC, "1")).is_ok() {
-            true => Standing::Syncing(0),
-            false => Standing::Left(outbox.sent()),
+        self.standing = if outbox.has_notices() && outbox.send(&(SYNC, "1")).is_ok() {
+            Standing::Syncing(0)
+        } else {
+            Standing::Left(outbox.sent())
         };
     }
 

@@ -136,7 +136,10 @@ impl Jobs {
 }
 
 fn are_outcomes_at_risk(state: &mut State<Jobs>) -> bool {
-    let confirmed = Vec::from_iter(state.outboxes().map(|it| (it.number(), it.confirmed())));
+    let confirmed: Vec<_> = state
+        .outboxes()
+        .map(|it| (it.number(), it.confirmed()))
+        .collect();
     state.protocol.channels().any(|channel| {
         let own = confirmed.iter().find(|it| it.0 == channel.connection);
         channel.outcomes.are_at_risk(own.map_or(0, |it| it.1))

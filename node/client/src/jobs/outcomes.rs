@@ -98,8 +98,11 @@ impl Outcomes {
 
     /// Sends the recent acks of another connection again, because they may not have had an effect.
     pub(super) fn repeat(&mut self, other: &mut Self) {
-        let sent = other.done.drain(..).chain(other.rejected.drain(..));
-        let recent = sent.filter(|it| it.0.elapsed() < RESEND_TIME);
+        let recent = other
+            .done
+            .drain(..)
+            .chain(other.rejected.drain(..))
+            .filter(|it| it.0.elapsed() < RESEND_TIME);
         self.repeats.extend(recent.map(|it| it.1));
     }
 
@@ -143,7 +146,7 @@ fn shortened(outcome: &Frames, error: &Error) -> Option<Frames> {
         let reason = format!("the reply is {}", error.text());
         return Some(Frames::new((FAIL_REQUEST, outcome.at(0), reason)));
     }
-    let mut frames = Vec::from_iter(outcome.iter());
+    let mut frames: Vec<_> = outcome.iter().collect();
     let reason = frames.pop()?;
     (!reason.is_empty()).then(|| Frames::new((frames, "")))
 }

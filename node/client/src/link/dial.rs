@@ -77,11 +77,13 @@ impl Dialer {
         self.instances = (0..count).map(|_| AtomicU64::new(0)).collect();
         // A node answers this property with its instance.
         let all = self.with(ENDPOINT, b"");
-        Vec::from_iter((0..count).map(|slot| Self {
-            choice: slot % listed..slot % listed + 1,
-            slot,
-            ..all.clone()
-        }))
+        (0..count)
+            .map(|slot| Self {
+                choice: slot % listed..slot % listed + 1,
+                slot,
+                ..all.clone()
+            })
+            .collect()
     }
 
     /// Whether this is one of several dialers from [`Self::each`].
@@ -148,7 +150,11 @@ impl Dialer {
                 _ if is_connected() => sleep(IDLE_PAUSE).await,
                 Some(it) if refusals == REFUSALS || it.kind() == Denied => report(it.clone()),
                 _ => {
-                    let reasons = Vec::from_iter(errors.iter().map(Error::text)).join("; ");
+                    let reasons = errors
+                        .iter()
+                        .map(Error::text)
+                        .collect::<Vec<_>>()
+                        .join("; ");
                     let text = format!("no node answers ({reasons}): check the addresses");
                     report(Timeout.because(text));
                 }
@@ -193,7 +199,9 @@ impl Dialer {
                 // Keep a refusal: it says more than the failure of another address of the same
                 // name.
                 Err(_) if errors.get(&index).is_some_and(|it| it.kind() != Timeout) => {}
-                Err(error) => drop(errors.insert(index, error)),
+                Err(error) => {
+                    errors.insert(index, error);
+                }
             }
         }
 
@@ -210,12 +218,13 @@ impl Dialer {
             patience,
         };
         // The links from `each` need no monitor, because the nodes choose which link delivers.
-        let monitor = match has_choice && self.socket_type != DEALER && self.instances.is_empty() {
-            true => Some(attempt.open(DEALER, &[]).await?),
-            false => None,
+        let monitor = if has_choice && self.socket_type != DEALER && self.instances.is_empty() {
+            Some(attempt.open(DEALER, &[]).await?)
+        } else {
+            None
         };
         let monitor = monitor.filter(|it| it.outbox.has_notices());
-        let properties = Vec::from_iter(self.property.iter().map(|it| (it.0, &it.1[..])));
+        let properties: Vec<_> = self.property.iter().map(|it| (it.0, &it.1[..])).collect();
         let mut connection = attempt.open(self.socket_type, &properties).await?;
         if let Some(monitor) = &monitor {
             connection.outbox.note(monitor.outbox.notice());

@@ -134,7 +134,9 @@ impl<P: Protocol> Driver<P> {
         }
         let events = Vec::from_iter(std::iter::from_fn(|| state.protocol.poll_event()));
         drop(state);
-        events.into_iter().for_each(|it| self.tell(it));
+        for event in events {
+            self.tell(event);
+        }
 
         match notice {
             Some(Notice::Ready) => self.search = None,
@@ -272,9 +274,10 @@ impl<P: Protocol> Driver<P> {
         let event = Event::Lost(outbox.node().into());
         // On a slow line, a message may need more time. Double the patience, so that the message is
         // not cut off on every attempt.
-        self.patience = match outbox.is_silent() && outbox.sent() > 0 && outbox.confirmed() == 0 {
-            true => MAX_PATIENCE.min(2 * self.patience),
-            false => SILENT_TICKS,
+        self.patience = if outbox.is_silent() && outbox.sent() > 0 && outbox.confirmed() == 0 {
+            MAX_PATIENCE.min(2 * self.patience)
+        } else {
+            SILENT_TICKS
         };
         state.is_in_doubt = is_in_doubt;
         self.former = is_in_doubt.then_some((outbox, 0));

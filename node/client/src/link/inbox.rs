@@ -48,9 +48,10 @@ impl Batch {
     /// Copies small messages, so that keeping a message does not keep the whole buffer alive.
     pub(crate) fn detached(self) -> impl Iterator<Item = Frames> {
         self.spans.map(move |span| {
-            Frames::encoded(match span.range().len() < ARENA_BYTES / 4 {
-                true => Bytes::copy_from_slice(&self.chunk[span.range()]),
-                false => self.chunk.slice(span.range()),
+            Frames::encoded(if span.range().len() < ARENA_BYTES / 4 {
+                Bytes::copy_from_slice(&self.chunk[span.range()])
+            } else {
+                self.chunk.slice(span.range())
             })
         })
     }
@@ -182,11 +183,12 @@ impl Inbox {
             None => std::mem::swap(&mut batch, rest),
             Some((at, news)) => {
                 batch.chunk = rest.chunk.clone();
-                batch.spans = Vec::from_iter(rest.spans.by_ref().take(at)).into_iter();
+                batch.spans = rest.spans.by_ref().take(at).collect::<Vec<_>>().into_iter();
                 notice = news.notice;
-                match news.is_answer {
-                    true => self.seen = 1,
-                    false => drop(rest.spans.next()),
+                if news.is_answer {
+                    self.seen = 1;
+                } else {
+                    rest.spans.next();
                 }
             }
         }

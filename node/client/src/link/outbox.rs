@@ -193,9 +193,10 @@ impl Outbox {
 
     fn excess(&self, bytes: usize, count: usize) -> Error {
         let limits = self.peer.limits;
-        let (has, unit, most, flag) = match bytes > limits.message_bytes {
-            true => (bytes, "bytes", limits.message_bytes, "--max-message"),
-            false => (count, "frames", limits.frames, "--max-frames"),
+        let (has, unit, most, flag) = if bytes > limits.message_bytes {
+            (bytes, "bytes", limits.message_bytes, "--max-message")
+        } else {
+            (count, "frames", limits.frames, "--max-frames")
         };
         let text = format!("a message of {has} {unit}, and the node takes {most} ({flag})");
         ErrorKind::BadRequest.because(text)
@@ -308,9 +309,10 @@ impl Outbox {
             });
         }
 
-        match self.is_oversized {
-            true => self.queued = BytesMut::new(),
-            false => self.queued.clear(),
+        if self.is_oversized {
+            self.queued = BytesMut::new()
+        } else {
+            self.queued.clear()
         }
     }
 

@@ -63,13 +63,17 @@ mod tests {
         let at = |micros| start + AFTER_WRITE + Duration::from_micros(micros);
         let (mut pace, mut is_written) = (Pace::new(start), true);
         pace.note_arrival(arrived, || at(0));
-        Vec::from_iter(times.iter().copied().filter(|time| {
-            is_written = pace.is_due(is_written, || at(*time));
-            if is_written {
-                pace.note_write(at(*time));
-            }
-            is_written
-        }))
+        times
+            .iter()
+            .copied()
+            .filter(|time| {
+                is_written = pace.is_due(is_written, || at(*time));
+                if is_written {
+                    pace.note_write(at(*time));
+                }
+                is_written
+            })
+            .collect()
     }
 
     #[test]

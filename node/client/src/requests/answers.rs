@@ -89,7 +89,9 @@ impl Series {
         let answer = match answers.poll_next(context) {
             Poll::Ready(answer) => answer,
             Poll::Pending => {
-                let timer = (self.timer).get_or_insert_with(|| Box::pin(sleep(self.timeout)));
+                let timer = self
+                    .timer
+                    .get_or_insert_with(|| Box::pin(sleep(self.timeout)));
                 ready!(timer.as_mut().poll(context));
                 Err(answers.link.lock().timeout(self.timeout))
             }

@@ -94,7 +94,9 @@ impl Window {
     pub(super) fn remove(&mut self, number: u64) {
         match self.unanswered.remove(&number) {
             Some(bytes) => self.bytes -= bytes,
-            None => _ = self.held.remove(&number),
+            None => {
+                self.held.remove(&number);
+            }
         }
     }
 

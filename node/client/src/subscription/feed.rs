@@ -128,7 +128,8 @@ impl Feed {
 
     /// Records that the last message of a connection was read. `None` stands for all connections.
     pub(super) fn note_confirmed(&mut self, connection: Option<u64>) {
-        (self.unconfirmed).retain(|it| connection.is_some_and(|confirmed| confirmed != *it));
+        self.unconfirmed
+            .retain(|it| connection.is_some_and(|confirmed| confirmed != *it));
     }
 
     /// Begins a drain. A member has a farewell of its own.
@@ -141,7 +142,9 @@ impl Feed {
         self.is_draining = true;
         self.quiet_ticks = 0;
         self.greeting.clear();
-        outboxes.for_each(|it| self.take_leave(it));
+        for outbox in outboxes {
+            self.take_leave(outbox);
+        }
     }
 
     /// Whether a drain expects nothing more from this link.

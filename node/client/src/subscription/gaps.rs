@@ -119,7 +119,7 @@ impl Gaps {
         self.count += 1;
         let nodes = &self.coverage.nodes;
         if !nodes.health.has_restarted_since(since) {
-            let prefixes = Vec::from_iter(prefixes.iter().map(|it| printable(it)));
+            let prefixes: Vec<_> = prefixes.iter().map(|it| printable(it)).collect();
             let text = "a subscription was interrupted, and may have missed messages";
             tracing::warn!(?prefixes, "{text}");
         }

@@ -33,12 +33,15 @@ impl Client {
         &self,
         prefixes: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<Subscription> {
-        let prefixes = BTreeSet::from_iter(prefixes.into_iter().map(|it| it.as_ref().to_vec()));
+        let prefixes: BTreeSet<_> = prefixes
+            .into_iter()
+            .map(|it| it.as_ref().to_vec())
+            .collect();
         if prefixes.is_empty() {
             let text = "a subscription needs a prefix: \"\" matches all topics";
             return Err(ErrorKind::BadRequest.because(text));
         }
-        let prefixes = Vec::from_iter(prefixes.iter().map(Vec::as_slice));
+        let prefixes: Vec<_> = prefixes.iter().map(Vec::as_slice).collect();
         // Open a connection with notices. Only they reveal that a node is cut off from the mesh.
         self.session.lane(Lane::Calls);
         self.subscribe_as(Kind::Subscriber, &prefixes).await
@@ -73,7 +76,7 @@ impl Client {
         prefixes: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<Subscription> {
         let prefixes = Vec::from_iter(prefixes);
-        let prefixes = Vec::from_iter(prefixes.iter().map(AsRef::as_ref));
+        let prefixes: Vec<_> = prefixes.iter().map(AsRef::as_ref).collect();
         let links = with_feeds(vec![self.dialer("SUB")], &prefixes)?;
         Ok(self.subscription(Kind::Raw, links, &prefixes))
     }
@@ -130,9 +133,12 @@ impl Client {
         let coverage = Arc::new(Coverage::new(&self.session.nodes));
         // A watcher repairs its gaps, and a raw subscription has no confirmation to end one.
         let reports_gaps = matches!(kind, Kind::Subscriber | Kind::Member);
-        let open = |(position, (dialer, feed)): (usize, (Dialer, Feed))| match reports_gaps {
-            true => Link::open(dialer, feed.covering(&coverage, position)),
-            false => Link::open(dialer, feed),
+        let open = |(position, (dialer, feed)): (usize, (Dialer, Feed))| {
+            if reports_gaps {
+                Link::open(dialer, feed.covering(&coverage, position))
+            } else {
+                Link::open(dialer, feed)
+            }
         };
         let terms = Terms::new(links.into_iter().enumerate().map(open));
         let gaps = Gaps::new(coverage);
@@ -149,7 +155,7 @@ fn with_feeds(dialers: Vec<Dialer>, prefixes: &[&[u8]]) -> Result<Vec<(Dialer, F
     if prefixes.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
         return Err(ErrorKind::BadRequest.because("a prefix has at most 4096 bytes"));
     }
-    let greeting = Vec::from_iter(prefixes.iter().map(|it| subscription(it, true)));
+    let greeting: Vec<_> = prefixes.iter().map(|it| subscription(it, true)).collect();
     let with_feed = |dialer| (dialer, Feed::subscriber(&greeting));
     Ok(dialers.into_iter().map(with_feed).collect())
 }
@@ -158,7 +164,7 @@ fn with_feeds(dialers: Vec<Dialer>, prefixes: &[&[u8]]) -> Result<Vec<(Dialer, F
 /// System topics come first, so that the confirmation of the other prefixes also covers them.
 pub(super) fn widest(prefixes: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
     let is_system = |it: &[u8]| it.starts_with(SYSTEM);
-    let mut widest = Vec::from_iter(prefixes.iter().map(AsRef::as_ref));
+    let mut widest: Vec<_> = prefixes.iter().map(AsRef::as_ref).collect();
     widest.sort_by_key(|it| (!is_system(it), *it));
     widest.dedup_by(|it, former| it.starts_with(former) && is_system(it) == is_system(former));
     widest

@@ -154,7 +154,8 @@ impl Reconciler {
         let is_alone = !has_rivals || self.marks >= MARKS_ALONE;
         if self.phase == Phase::Begun && (is_alone || !self.is_caught_up) {
             let gone = self.topics.extract_if(|_, it| it.1 < self.snapshot);
-            (self.changes).extend(gone.map(|(topic, _)| Change::Deleted { topic }));
+            self.changes
+                .extend(gone.map(|(topic, _)| Change::Deleted { topic }));
             self.phase = Phase::Reconciled;
             self.reconciled_topics = self.topics.len();
         }
@@ -193,7 +194,9 @@ mod tests {
                     term,
                     ..Source::default()
                 }),
-                (_, Some(it)) => _ = reconciler.handle_message(Message(Frames::new(it))),
+                (_, Some(it)) => {
+                    reconciler.handle_message(Message(Frames::new(it)));
+                }
                 _ if word == "ready" => reconciler.handle_ready(true),
                 _ if reconciler.handle_mark(word.as_bytes(), true) => seen.push("ask".into()),
                 _ => {}

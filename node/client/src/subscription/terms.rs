@@ -142,10 +142,14 @@ impl Terms {
             cursor.advance(context, &mut self.highest);
         }
 
-        let heads = self.cursors.iter().enumerate();
-        let heads = heads.filter(|(_, it)| it.head.is_some());
-        let first = heads.filter_map(|(index, it)| Some((it.term.as_ref()?.number, index)));
-        let Some((number, index)) = first.min() else {
+        let Some((number, index)) = self
+            .cursors
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.head.is_some())
+            .filter_map(|(index, it)| Some((it.term.as_ref()?.number, index)))
+            .min()
+        else {
             return self.poll_end(is_ready).map(Err);
         };
 

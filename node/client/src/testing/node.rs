@@ -83,8 +83,11 @@ impl Node {
     pub async fn restart(&mut self) -> io::Result<()> {
         self.stop().await?;
         let addresses = [self.ports.client, self.ports.gossip, self.ports.link];
-        let pairs = PORT_FLAGS.iter().zip(addresses);
-        let ports = Vec::from_iter(pairs.map(|(flag, it)| format!("{flag}={}", it.port())));
+        let ports: Vec<_> = PORT_FLAGS
+            .iter()
+            .zip(addresses)
+            .map(|(flag, it)| format!("{flag}={}", it.port()))
+            .collect();
         (self.process, self.ports) = Process::start(&ports, &self.flags).await?;
         Ok(())
     }

@@ -65,8 +65,11 @@ impl Member {
         prefix: &[u8],
         parts: &[Vec<u8>],
     ) -> Result<Vec<Bytes>, SubscribeError> {
-        let parts = parts.iter().filter(|it| !is_reserved(it));
-        let mut names = Vec::from_iter(parts.map(|it| groups::name(&self.group, it)));
+        let mut names: Vec<_> = parts
+            .iter()
+            .filter(|it| !is_reserved(it))
+            .map(|it| groups::name(&self.group, it))
+            .collect();
         if names.is_empty() || self.asked.contains_key(prefix) {
             return Ok(Vec::new());
         } else if names.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {

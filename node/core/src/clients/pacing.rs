@@ -84,9 +84,10 @@ impl Pacing {
 
     /// Announces a rate if this node's keys, which take `bytes`, nearly fill their budget.
     pub(crate) fn announce(&mut self, router: &mut Router, bytes: usize, budget: usize) {
-        let percent = match self.is_short() {
-            true => SLOW_UNTIL_PERCENT,
-            false => SLOW_FROM_PERCENT,
+        let percent = if self.is_short() {
+            SLOW_UNTIL_PERCENT
+        } else {
+            SLOW_FROM_PERCENT
         };
         let rate = (bytes > budget / 100 * percent).then(|| {
             let free = budget.saturating_sub(bytes) / KEY_BYTES;
@@ -110,12 +111,18 @@ impl Pacing {
     /// Adopts the lowest rate that a live member announces. Returns the clients that may be read
     /// again.
     pub(crate) fn review(&mut self, router: &Router, mesh: &Mesh, now: Time) -> Vec<ClientId> {
-        let announced = router.announcements_of_peers(KEY_RATE).into_iter();
-        let rates = announced.filter_map(|(node, text)| match mesh.is_live(node) {
-            true => text.parse::<u32>().ok(),
-            false => None,
-        });
-        let rate = rates.chain(self.announced).min();
+        let rate = router
+            .announcements_of_peers(KEY_RATE)
+            .into_iter()
+            .filter_map(|(node, text)| {
+                if mesh.is_live(node) {
+                    text.parse::<u32>().ok()
+                } else {
+                    None
+                }
+            })
+            .chain(self.announced)
+            .min();
         let nodes = mesh.live().len() as u64 + 1;
         self.interval = rate.map(|it| Time::from_secs(nodes) / it.max(LEAST_RATE));
 

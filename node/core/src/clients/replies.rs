@@ -116,9 +116,10 @@ impl Replies {
             };
             self.behind.insert(*client, behind);
 
-            let since = match bytes / 2 < budget {
-                true => behind.read_at,
-                false => behind.since,
+            let since = if bytes / 2 < budget {
+                behind.read_at
+            } else {
+                behind.since
             };
             if now >= since + REPLIES_STALLED_AFTER {
                 stalled.push((Reverse(queue.memory()), *client));

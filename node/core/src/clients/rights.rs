@@ -222,8 +222,10 @@ impl Rights {
     /// Tells a client which of its subscriptions were wholly or partly denied. Does nothing until
     /// the client subscribes to `$zmesh.denied`.
     fn notify_refused(&mut self, context: &Context, router: &mut Router, client: ClientId) {
-        let restricted = self.restricted.get_mut(&client);
-        let restricted = restricted.filter(|it| !it.refused.is_empty() && it.wants_refused());
+        let restricted = self
+            .restricted
+            .get_mut(&client)
+            .filter(|it| !it.refused.is_empty() && it.wants_refused());
         let Some(restricted) = restricted else {
             return;
         };

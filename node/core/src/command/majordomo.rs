@@ -73,9 +73,10 @@ impl Header {
             Some(packed) => unpack(packed)?,
             None => (frame, Vec::new()),
         };
-        let sides = [Side::Client, Side::Worker].into_iter();
-        let mut all = sides.flat_map(|side| [(Version::V1, side), (Version::V2, side)]);
-        let (version, side) = all.find(|(version, side)| version.name(*side) == name)?;
+        let (version, side) = [Side::Client, Side::Worker]
+            .into_iter()
+            .flat_map(|side| [(Version::V1, side), (Version::V2, side)])
+            .find(|(version, side)| version.name(*side) == name)?;
         Some(Self {
             version,
             side,
@@ -166,9 +167,10 @@ impl WorkerFormat {
 
     /// The time between two heartbeats to a worker with this format.
     pub(crate) fn interval(self) -> Time {
-        match self.is_packed {
-            true => PACKED_HEARTBEAT_EVERY,
-            false => HEARTBEAT_EVERY,
+        if self.is_packed {
+            PACKED_HEARTBEAT_EVERY
+        } else {
+            HEARTBEAT_EVERY
         }
     }
 }

@@ -67,9 +67,10 @@ impl QueueCommand {
         let is_cancel = message.first() == CANCEL;
         let id = message.get(1).filter(is_id);
         let id = Bytes::copy_from_slice(&id.ok_or(if is_cancel { CANCELS } else { FORMATS })?);
-        let command = match is_cancel {
-            true => Cancel::parse(message).map(Self::Cancel),
-            false => Push::parse(message).map(Self::Push),
+        let command = if is_cancel {
+            Cancel::parse(message).map(Self::Cancel)
+        } else {
+            Push::parse(message).map(Self::Push)
         };
         match command {
             Ok(command) => Ok((id, command)),

@@ -61,7 +61,9 @@ impl Reply {
         let delimiter = self.delimiter.then_some(&b""[..]);
         let frames = self.address.frames().chain(number).chain(delimiter);
         let mut head = Head::new();
-        frames.for_each(|it| head.push(Cow::Borrowed(it)));
+        for frame in frames {
+            head.push(Cow::Borrowed(frame));
+        }
         head
     }
 

@@ -94,9 +94,10 @@ pub(super) fn get(message: &Parts<'_>) -> Result<Command, Wrong> {
         Some((&PARTIAL, set)) if set.len().is_multiple_of(8) => (set, true),
         _ => (&next[..], false),
     };
-    let partitions = match next.is_empty() {
-        true => PartitionSet::all(),
-        false => PartitionSet::from_bytes(set).ok_or(shape)?,
+    let partitions = if next.is_empty() {
+        PartitionSet::all()
+    } else {
+        PartitionSet::from_bytes(set).ok_or(shape)?
     };
     Ok(Command::Get {
         prefix: Bytes::copy_from_slice(&prefix),

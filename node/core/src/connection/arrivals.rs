@@ -106,9 +106,10 @@ impl Arrivals {
     pub(super) fn ping(&mut self, context: &mut Context) {
         // Over TCP, only the answer to an earlier PING gets a stopped node's reset.
         let is_ipc = context.client.profile.route == Route::Ipc;
-        match is_ipc || self.awaits_pong() && self.is_waiting() {
-            true => context.send(spaced(&plain_ping())),
-            false => context.send(plain_ping()),
+        if is_ipc || self.awaits_pong() && self.is_waiting() {
+            context.send(spaced(&plain_ping()))
+        } else {
+            context.send(plain_ping())
         }
         self.note_ping(context.socket.sent);
     }
@@ -126,17 +127,19 @@ impl Arrivals {
         let client = &*context.client;
         let sent = context.socket.sent;
         let acks = context.host().acks;
-        let acked = acks.filter(|it| !it.is_all);
-        let acked = acked.map_or(sent, |it| it.bytes.saturating_sub(HANDSHAKE_BYTES));
+        let acked = acks
+            .filter(|it| !it.is_all)
+            .map_or(sent, |it| it.bytes.saturating_sub(HANDSHAKE_BYTES));
 
         if receipts.is_wanted() {
             self.confirm(receipts.acked_bytes().unwrap_or(sent));
         } else if !client.is_subscriber() || !client.profile.gives_receipts() {
             self.confirm(acked);
         } else if !self.awaits_pong() {
-            match acks.is_some() && !client.sends_pings {
-                true => self.confirm(acked),
-                false => self.ask(context),
+            if acks.is_some() && !client.sends_pings {
+                self.confirm(acked)
+            } else {
+                self.ask(context)
             }
         }
         self.unconfirmed = self.spans.iter().map(|it| it.1).sum();

@@ -50,9 +50,10 @@ impl Backlog {
             *self = Self::Unwritten(context.socket.end());
         }
         if matches!(*self, Self::Unwritten(end) if end <= context.socket.written) {
-            *self = Self::Sent(match context.client.is_subscriber() {
-                true => arrivals.end(),
-                false => context.socket.sent,
+            *self = Self::Sent(if context.client.is_subscriber() {
+                arrivals.end()
+            } else {
+                context.socket.sent
             });
         }
 

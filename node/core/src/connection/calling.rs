@@ -148,9 +148,10 @@ impl Caller {
             LastReply::Sending(at) if now >= at => {
                 let host = context.host();
                 let has_arrived = context.socket.unwritten == 0 && host.is_acked;
-                self.last_reply = match has_arrived || host.has_ended {
-                    true => LastReply::Arrived(now + LAST_BYTE_AFTER),
-                    false => LastReply::Sending(now + ACK_CHECK_EVERY),
+                self.last_reply = if has_arrived || host.has_ended {
+                    LastReply::Arrived(now + LAST_BYTE_AFTER)
+                } else {
+                    LastReply::Sending(now + ACK_CHECK_EVERY)
                 };
             }
             LastReply::Arrived(at) if now >= at => {

@@ -70,7 +70,9 @@ impl Delivery {
         now: Time,
     ) -> Write {
         if let Some(pulling) = &mut self.pulling {
-            let is_late = (self.return_at).is_some_and(|at| now + LAST_TASKS_TIMEOUT >= at);
+            let is_late = self
+                .return_at
+                .is_some_and(|at| now + LAST_TASKS_TIMEOUT >= at);
             return match pulling.poll_ping(client, now) {
                 Some(ping) => Write::Commands(ping),
                 None if is_late || client.is_half_closed() || !socket.has_room => Write::Blocked,
@@ -129,7 +131,9 @@ impl Delivery {
         match self.pulling {
             // Its tasks return to their queue unless it confirms them.
             Some(_) => self.backlog.skip(),
-            None => (self.backlog).review(context, &mut self.arrivals, &self.receipts),
+            None => self
+                .backlog
+                .review(context, &mut self.arrivals, &self.receipts),
         }
     }
 
@@ -218,7 +222,8 @@ impl Delivery {
         if self.arrivals.is_waiting() {
             self.arrivals.check(context, &self.receipts);
         }
-        (self.standstill).check(context, &self.arrivals, &self.receipts);
+        self.standstill
+            .check(context, &self.arrivals, &self.receipts);
     }
 
     /// libzmq answers a PING when it reads it, which a busy program can delay until the node has

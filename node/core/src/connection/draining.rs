@@ -62,9 +62,10 @@ impl Draining {
     /// endpoint is one for requesters.
     pub fn is_closed_to(&self, entrance: &Entrance, has_callers: bool) -> bool {
         let socket_type = entrance.socket_type.as_str();
-        let closing = match has_callers || socket_type == "REQ" {
-            true => DrainPhase::Callers,
-            false => DrainPhase::Senders,
+        let closing = if has_callers || socket_type == "REQ" {
+            DrainPhase::Callers
+        } else {
+            DrainPhase::Senders
         };
         let is_sender = ["PUB", "XPUB", "PUSH"].contains(&socket_type);
         self.phase >= closing
@@ -75,9 +76,10 @@ impl Draining {
     /// Until when the client port must be closed, so that a client that reconnects at once finds no
     /// handshake that the node breaks off.
     pub fn client_port_closed_until(&self) -> Time {
-        match self.phase >= DrainPhase::Senders {
-            true => Time::MAX,
-            false => self.closed_until,
+        if self.phase >= DrainPhase::Senders {
+            Time::MAX
+        } else {
+            self.closed_until
         }
     }
 

@@ -38,7 +38,9 @@ impl EarlyEnds {
 
     /// The queues and groups to report, each with its number of early ends.
     pub fn repeated(&self, now: Time) -> impl Iterator<Item = (&Bytes, u64)> {
-        let current = self.0.iter().filter(move |it| now < it.1.until);
-        current.filter_map(|(name, it)| (it.count >= REPEATED).then_some((name, it.count)))
+        self.0
+            .iter()
+            .filter(move |it| now < it.1.until)
+            .filter_map(|(name, it)| (it.count >= REPEATED).then_some((name, it.count)))
     }
 }

@@ -28,9 +28,10 @@ pub(super) struct Heartbeats {
 
 impl Heartbeats {
     pub(super) fn new(kind: &ClientKind, now: Time) -> Self {
-        let every = match kind.uses_requests() {
-            true => WORKER_PING_EVERY,
-            false => HOST_CHECK_EVERY,
+        let every = if kind.uses_requests() {
+            WORKER_PING_EVERY
+        } else {
+            HOST_CHECK_EVERY
         };
         Self {
             every,
@@ -67,9 +68,10 @@ impl Heartbeats {
         }
 
         let is_open = context.socket.is_read && !context.client.is_half_closed();
-        match is_open && self.is_awaited(context) && !may_be_behind(context) {
-            true => self.check_worker(context, delivery),
-            false => self.pulse.heard(),
+        if is_open && self.is_awaited(context) && !may_be_behind(context) {
+            self.check_worker(context, delivery)
+        } else {
+            self.pulse.heard()
         }
     }
 
@@ -108,9 +110,10 @@ impl Heartbeats {
         let gets_on = std::mem::replace(&mut self.written_by_ping, written) < written;
         if !context.socket.has_room {
             // The client does not even read the data before a PING.
-            match gets_on {
-                true => self.pulse.heard(),
-                false => self.pulse.asked(),
+            if gets_on {
+                self.pulse.heard()
+            } else {
+                self.pulse.asked()
             }
         } else if context.client.profile.answers_pings && !context.host().has_ended {
             delivery.send_heartbeat(context);

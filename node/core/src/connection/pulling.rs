@@ -53,9 +53,10 @@ impl Pulling {
 
     /// The PING that must come before further tasks, if one is due.
     pub(super) fn poll_ping(&mut self, client: &Client, now: Time) -> Option<Bytes> {
-        let every = match client.profile.is_local() || client.phase >= DrainPhase::Workers {
-            true => ASK_LOCAL_EVERY,
-            false => ASK_REMOTE_EVERY,
+        let every = if client.profile.is_local() || client.phase >= DrainPhase::Workers {
+            ASK_LOCAL_EVERY
+        } else {
+            ASK_REMOTE_EVERY
         };
         self.take_ping(every, now).map(|it| spaced(&it))
     }
@@ -111,9 +112,10 @@ impl Pulling {
     }
 
     fn window(&self) -> u64 {
-        let most = match self.is_of_group {
-            true => MAX_GROUP_WINDOW,
-            false => MAX_WINDOW,
+        let most = if self.is_of_group {
+            MAX_GROUP_WINDOW
+        } else {
+            MAX_WINDOW
         };
         most.min(MIN_WINDOW + self.prompt / MIN_WINDOW)
     }
@@ -137,12 +139,11 @@ impl Pulling {
 
     /// The last run ends here, because the endpoint has shortened it.
     pub(super) fn limit_positions(&mut self, end: u64) {
-        let beyond = self
-            .unconfirmed
+        self.unconfirmed
             .iter_mut()
             .rev()
-            .take_while(|it| it.1 > end);
-        beyond.for_each(|it| it.1 = end);
+            .take_while(|it| it.1 > end)
+            .for_each(|it| it.1 = end);
     }
 
     /// The next PING, if it is due.

@@ -83,8 +83,7 @@ impl Ids {
     /// All ranges of sequence numbers, sorted by origin and number.
     pub(crate) fn iter(&self) -> impl Iterator<Item = OriginRange> {
         self.origins.iter().flat_map(|of_origin| {
-            let ranges = of_origin.ranges.iter();
-            ranges.map(|(first, last)| OriginRange {
+            of_origin.ranges.iter().map(|(first, last)| OriginRange {
                 origin: of_origin.origin,
                 numbers: first..=last,
                 used_at: of_origin.used_at,
@@ -111,8 +110,9 @@ impl Ids {
 
     /// The highest id of each origin.
     pub(crate) fn highest(&self) -> impl Iterator<Item = Id> {
-        let origins = self.origins.iter();
-        origins.filter_map(|it| Some((it.origin, it.ranges.iter().next_back()?.1)))
+        self.origins
+            .iter()
+            .filter_map(|it| Some((it.origin, it.ranges.iter().next_back()?.1)))
     }
 
     /// Removes all ids of each origin whose latest timestamp from [`Self::insert`] is `until` or

@@ -46,7 +46,9 @@ impl<K: Copy + Ord> KeyOrder<K> {
 
     pub(crate) fn push(&mut self, at: Time, key: K) {
         match self.new.back() {
-            Some((last, _)) if at < *last => drop(self.merged.insert((at, key))),
+            Some((last, _)) if at < *last => {
+                self.merged.insert((at, key));
+            }
             _ => self.new.push_back((at, key)),
         }
     }
@@ -57,8 +59,12 @@ impl<K: Copy + Ord> KeyOrder<K> {
     }
 
     fn first(&self) -> Option<(Time, K)> {
-        let firsts = self.new.front().into_iter().chain(self.merged.first());
-        firsts.min().copied()
+        self.new
+            .front()
+            .into_iter()
+            .chain(self.merged.first())
+            .min()
+            .copied()
     }
 
     /// Removes and returns the oldest idempotency key, unless its timestamp is later than `until`.

@@ -22,8 +22,10 @@ impl Ranges {
     }
 
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (u64, u64)> {
-        let lower = self.lower.iter().map(|(first, last)| (*first, *last));
-        lower.chain(self.highest)
+        self.lower
+            .iter()
+            .map(|(first, last)| (*first, *last))
+            .chain(self.highest)
     }
 
     /// The ranges that end at this number or later.
@@ -86,7 +88,9 @@ impl Ranges {
     fn take(&mut self, first: u64) {
         match self.highest {
             Some((start, _)) if start == first => self.highest = self.lower.pop_last(),
-            _ => drop(self.lower.remove(&first)),
+            _ => {
+                self.lower.remove(&first);
+            }
         }
     }
 }

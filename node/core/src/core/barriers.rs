@@ -76,7 +76,7 @@ impl Core {
         let open = all
             .iter()
             .filter(|(_, it)| it.is_answered && it.dissent.is_some());
-        for peer in Vec::from_iter(open.map(|it| *it.0)) {
+        for peer in open.map(|it| *it.0).collect::<Vec<_>>() {
             self.answer_barrier(peer, false);
         }
     }
@@ -122,9 +122,11 @@ impl Core {
             return Some(Carried::Mesh(Message::CatchUp { number, ring }));
         }
 
-        let barrier = self.barriers.0.get_mut(&peer);
-        let barrier =
-            barrier.filter(|it| !it.is_answered && self.base.patterns.may_answer_barrier(peer))?;
+        let barrier = self
+            .barriers
+            .0
+            .get_mut(&peer)
+            .filter(|it| !it.is_answered && self.base.patterns.may_answer_barrier(peer))?;
         barrier.is_answered = true;
         let number = barrier.number;
         let agrees = barrier.dissent.is_none();

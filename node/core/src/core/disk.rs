@@ -11,7 +11,9 @@ impl Core {
     pub fn open_disk(&mut self, rows: Rows, now: Time) {
         self.enter(now);
         let has_data = rows.tasks() + rows.topics() > 0;
-        (self.base.absences).note_stored(rows.stored(), has_data, has_data && rows.was_alone());
+        self.base
+            .absences
+            .note_stored(rows.stored(), has_data, has_data && rows.was_alone());
         self.base
             .absences
             .note_evidence(rows.evidence(), self.base.context.mesh.me());
@@ -70,7 +72,8 @@ impl Core {
     /// Tells how much of the `room_bytes` that this node can use is still free.
     pub fn handle_space(&mut self, room_bytes: u64, free_bytes: u64) {
         let base = &mut self.base;
-        (base.disk).handle_space(&mut base.context, &base.patterns, room_bytes, free_bytes);
+        base.disk
+            .handle_space(&mut base.context, &base.patterns, room_bytes, free_bytes);
     }
 
     /// The members whose news this node has awaited for unusually long, while it delivers nothing.

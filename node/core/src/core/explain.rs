@@ -104,9 +104,10 @@ impl Core {
             waits.push(Wait::new(text.into()));
         }
         if let Some(since) = self.disk_failing_since() {
-            let text = match self.disk_stays_full() {
-                true => "disk: this node's disk is full",
-                false => "disk: waits for a write to this node's disk, which makes no progress",
+            let text = if self.disk_stays_full() {
+                "disk: this node's disk is full"
+            } else {
+                "disk: waits for a write to this node's disk, which makes no progress"
             };
             waits.push(Wait::at(since.as_micros() as u64, text.into()));
         }

@@ -90,9 +90,10 @@ impl Core {
         }
 
         if turn.tunnels == TunnelOrder::Undecided {
-            turn.tunnels = match self.tunnels.begin_turn(peer) {
-                true => TunnelOrder::First,
-                false => TunnelOrder::Last,
+            turn.tunnels = if self.tunnels.begin_turn(peer) {
+                TunnelOrder::First
+            } else {
+                TunnelOrder::Last
             };
         }
 

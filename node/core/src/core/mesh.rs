@@ -75,9 +75,11 @@ impl Core {
         }
 
         let live = context.mesh.live();
-        let returned = live.difference(&before).copied();
-        let returned = returned.filter(|it| context.sessions.has_member(*it));
-        let mut returned: Vec<Instance> = returned.collect();
+        let mut returned: Vec<Instance> = live
+            .difference(&before)
+            .copied()
+            .filter(|it| context.sessions.has_member(*it))
+            .collect();
         returned.sort_unstable();
 
         // Drop the unacked requests and tasks for each newly dead peer, because they go to other

@@ -23,14 +23,18 @@ impl Core {
                 &context.mesh,
             );
 
-            let output = self.base.context.outputs.pop_front();
-            let output = output.or_else(|| self.base.patterns.poll_output());
-            let output = output.or_else(|| self.base.clients.replies_mut().poll_output());
-            let output = output.or_else(|| {
-                self.base
-                    .disk
-                    .poll_output(&self.base.patterns, self.base.context.now)
-            });
+            let output = self
+                .base
+                .context
+                .outputs
+                .pop_front()
+                .or_else(|| self.base.patterns.poll_output())
+                .or_else(|| self.base.clients.replies_mut().poll_output())
+                .or_else(|| {
+                    self.base
+                        .disk
+                        .poll_output(&self.base.patterns, self.base.context.now)
+                });
             if output.is_none() && self.edges.advance(&mut self.base) {
                 continue;
             }

@@ -15,8 +15,11 @@ impl Core {
     /// this includes topics whose `keep` rule was removed recently, because their values can still
     /// exist and be deleted.
     pub fn may_store(&self, prefix: &[u8]) -> bool {
-        let mut rules = self.base.rules.applied().iter();
-        rules.any(|it| it.keep > 0 && it.overlaps(prefix))
+        self.base
+            .rules
+            .applied()
+            .iter()
+            .any(|it| it.keep > 0 && it.overlaps(prefix))
     }
 
     /// The prefixes whose `keep` rule was removed, but which still have last values at this node.
@@ -29,8 +32,14 @@ impl Core {
         let mut removed = self.base.rules.removed(now);
         let mut searched = 0;
         removed.retain(|(prefix, _)| {
-            let all = self.base.rules.applied().iter().map(|it| &it.prefix);
-            let longer = Vec::from_iter(all.filter(|it| *it != prefix && it.starts_with(prefix)));
+            let longer: Vec<_> = self
+                .base
+                .rules
+                .applied()
+                .iter()
+                .map(|it| &it.prefix)
+                .filter(|it| *it != prefix && it.starts_with(prefix))
+                .collect();
             let has_other_rule =
                 |name: &[u8]| longer.iter().any(|it| name.starts_with(it.as_bytes()));
             let mut topics = self.base.patterns.values.stored_topics(prefix.as_bytes());

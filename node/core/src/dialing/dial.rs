@@ -192,9 +192,10 @@ impl Dial {
             }
             (Route::Direct, Phase::Idle) if self.link.is_some() => {
                 self.retry_at = now + MAX_REDIAL_PAUSE;
-                match self.probation.note_answer(now) {
-                    true => self.open(attempt, outputs),
-                    false => outputs.close([attempt]),
+                if self.probation.note_answer(now) {
+                    self.open(attempt, outputs)
+                } else {
+                    outputs.close([attempt])
                 }
             }
             (Route::Direct, _) => self.open(attempt, outputs),
@@ -348,9 +349,10 @@ impl Dial {
             return;
         };
         relays.proven = self.preferred.or(relays.proven);
-        let chosen = match self.racing.iter().any(|it| outputs.awaits_slot(*it)) {
-            true => search.postpone(self.state, relays, now),
-            false => search.take_round(self.state, relays, now),
+        let chosen = if self.racing.iter().any(|it| outputs.awaits_slot(*it)) {
+            search.postpone(self.state, relays, now)
+        } else {
+            search.take_round(self.state, relays, now)
         };
         for relay in chosen {
             self.race(Route::Through(relay), outputs);
@@ -399,9 +401,10 @@ impl Dial {
     /// another attempt has already been chosen as the next link.
     fn direct_at(&self) -> Time {
         let is_used = self.route() == Some(Route::Direct) || self.is_racing(Route::Direct);
-        match is_used || self.chosen().is_some() {
-            true => Time::MAX,
-            false => self.retry_at,
+        if is_used || self.chosen().is_some() {
+            Time::MAX
+        } else {
+            self.retry_at
         }
     }
 

@@ -194,9 +194,10 @@ impl Rest {
         }
 
         // No answer can arrive within the first round trip after a rest.
-        let until = match self.is_resting() {
-            true => None,
-            false => Some(context.now + self.round_trip),
+        let until = if self.is_resting() {
+            None
+        } else {
+            Some(context.now + self.round_trip)
         };
         let RestContext { core, dialing, now } = context;
         core.handle_rest(self.peer, self.side, until, now);

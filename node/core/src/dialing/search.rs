@@ -94,7 +94,10 @@ impl Search {
         self.next_at = now + FIRST_RELAY_PAUSE;
         let is_new = std::mem::replace(&mut self.proven, relays.proven) != relays.proven;
         let proven = relays.proven.filter(|_| is_new && self.has_asked());
-        Vec::from_iter(proven.filter(|it| (relays.usable)().contains(it)))
+        proven
+            .filter(|it| (relays.usable)().contains(it))
+            .into_iter()
+            .collect()
     }
 
     pub(super) fn deadline(&self, peer: State) -> Time {
@@ -119,9 +122,10 @@ impl Search {
         let usable = (relays.usable)();
         // While gossip considers the peer alive, try ever more relays per round, until all members
         // were tried. Some member must be able to reach a peer that is alive.
-        let size = match peer == State::Alive && self.asked < usable.len() {
-            true => self.asked.clamp(ROUND, LARGEST_ROUND),
-            false => ROUND,
+        let size = if peer == State::Alive && self.asked < usable.len() {
+            self.asked.clamp(ROUND, LARGEST_ROUND)
+        } else {
+            ROUND
         };
         let size = size.min(usable.len());
         let first = relays.offset + self.asked;

@@ -76,9 +76,10 @@ impl Load {
 
     /// A small mesh has none.
     pub(super) fn limits(&self, now: Time) -> Option<Limits> {
-        self.is_large.then_some(match now < self.overloaded_until {
-            true => OVERLOADED,
-            false => USUAL,
+        self.is_large.then_some(if now < self.overloaded_until {
+            OVERLOADED
+        } else {
+            USUAL
         })
     }
 }
@@ -138,9 +139,10 @@ impl Slots {
 
     /// When the next slot is free, if an attempt waits for one.
     pub(super) fn deadline(&self) -> Time {
-        match self.waiting.is_empty() {
-            true => Time::MAX,
-            false => self.taken.values().copied().min().unwrap_or(Time::MAX),
+        if self.waiting.is_empty() {
+            Time::MAX
+        } else {
+            self.taken.values().copied().min().unwrap_or(Time::MAX)
         }
     }
 }

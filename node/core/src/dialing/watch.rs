@@ -33,8 +33,10 @@ impl Watch {
     ) -> bool {
         self.peers.clear();
         if dials.values().filter(|it| it.is_alive()).count() >= SMALL_MESH {
-            let ring = dials.range(me..).chain(dials.range(..me));
-            let alive = ring.filter(|(_, dial)| dial.is_alive());
+            let alive = dials
+                .range(me..)
+                .chain(dials.range(..me))
+                .filter(|(_, dial)| dial.is_alive());
             self.peers.extend(alive.take(WATCHED).map(|it| *it.0));
         }
 

@@ -49,7 +49,7 @@ impl QueueRows {
             self.replaces_finished = true;
         }
         self.finished.extend(later.finished);
-        let mut tasks = BTreeMap::from_iter(self.tasks.drain(..));
+        let mut tasks: BTreeMap<_, _> = self.tasks.drain(..).collect();
         tasks.extend(later.tasks);
         self.tasks.extend(tasks);
     }

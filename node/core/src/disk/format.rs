@@ -159,7 +159,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
 
         // Sort the topics like their database keys, so that the writes to one database page follow
         // each other.
-        let mut topics = Vec::from_iter(all.values().flat_map(|it| &it.topics));
+        let mut topics: Vec<_> = all.values().flat_map(|it| &it.topics).collect();
         topics.sort_unstable_by_key(|(name, _)| (name.len(), *name));
 
         for (name, topic) in topics {
@@ -243,8 +243,9 @@ impl Rows {
                 queue.tasks.push((id, Some(decode_padded(value, 2)?)));
             }
             SEEN => {
-                let partition = u16::try_from(key.try_get_u64()?).map(PartitionId::new);
-                let partition = partition.map_err(|_| FormatError::Malformed)?;
+                let partition = u16::try_from(key.try_get_u64()?)
+                    .map(PartitionId::new)
+                    .map_err(|_| FormatError::Malformed)?;
                 let (row, rest) = decode_start(value)?;
                 let ancestry = decode_padded(rest, 2)?;
                 self.partitions.entry(partition).or_default().seen =

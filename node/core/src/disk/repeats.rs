@@ -87,7 +87,7 @@ mod tests {
             _ => Ok(()),
         });
         assert_eq!(result, Ok(()));
-        let counts = Vec::from_iter(read.recent.values().map(RecentIds::len));
+        let counts: Vec<_> = read.recent.values().map(RecentIds::len).collect();
         assert_eq!(counts, [6, 0, 2]);
     }
 

@@ -24,11 +24,13 @@ const NAME_BYTES: usize = 512;
 impl QueueRows {
     /// The last command to pause or resume the queue, if that has paused it.
     pub(crate) fn pause(&self) -> Option<&FinishedRow> {
-        let rows = self.finished.values().flatten();
-        let commands = rows.filter(|it| it.origin == PauseCommand::ORIGIN);
-        let commands =
-            commands.filter_map(|it| Some((PauseCommand::from(it.ranges.last()?.1), it)));
-        let (last, row) = commands.max_by_key(|it| it.0)?;
+        let (last, row) = self
+            .finished
+            .values()
+            .flatten()
+            .filter(|it| it.origin == PauseCommand::ORIGIN)
+            .filter_map(|it| Some((PauseCommand::from(it.ranges.last()?.1), it)))
+            .max_by_key(|it| it.0)?;
         last.pauses.then_some(row)
     }
 
@@ -54,8 +56,9 @@ impl QueueRows {
         }
         turns.sort_unstable();
 
-        let turns = turns.into_iter();
-        turns.filter_map(move |(.., origin)| origins.get_mut(&origin)?.pop_front())
+        turns
+            .into_iter()
+            .filter_map(move |(.., origin)| origins.get_mut(&origin)?.pop_front())
     }
 }
 
@@ -88,8 +91,10 @@ impl Rows {
 
     /// The queues and groups that have tasks in these rows, each with whether it is paused.
     pub fn queues(&self) -> impl Iterator<Item = (&[u8], bool)> {
-        let queues = self.queues.iter().filter(|it| !it.1.tasks.is_empty());
-        queues.map(|(name, rows)| (&name[..], rows.pause().is_some()))
+        self.queues
+            .iter()
+            .filter(|it| !it.1.tasks.is_empty())
+            .map(|(name, rows)| (&name[..], rows.pause().is_some()))
     }
 
     /// Removes all last values, and all queues and groups except those that are `wanted`.
@@ -147,8 +152,12 @@ impl Rows {
         topics.sort_unstable_by(|(a, ..), (b, ..)| (a.len(), a).cmp(&(b.len(), b)));
         for (name, partition, mut topic) in topics {
             topic.remove_hidden();
-            let messages = topic.entries.iter().filter_map(|it| it.1.message.as_ref());
-            let bytes = messages.map(|it| it.len() + ROW_BYTES).sum::<usize>();
+            let bytes = topic
+                .entries
+                .iter()
+                .filter_map(|it| it.1.message.as_ref())
+                .map(|it| it.len() + ROW_BYTES)
+                .sum::<usize>();
             let part = parts.with_room(NAME_BYTES + name.len() + bytes);
             let rows = part.partitions.entry(partition).or_default();
             rows.topics.insert(name, topic);
@@ -209,22 +218,25 @@ mod tests {
             tasks: stored.map(|it| (it.0, Some(row(it.1, it.2)))).into(),
             ..QueueRows::default()
         };
-        let order = Vec::from_iter(rows.take_tasks().map(|it| it.0));
+        let order: Vec<_> = rows.take_tasks().map(|it| it.0).collect();
         assert_eq!(order, stored.map(|it| it.0));
     }
 
     #[test]
     fn a_part_has_few_topics_and_these_are_neighbours_on_a_disk() {
         let mut rows = Rows::default();
-        let names = Vec::from_iter((0..5000).map(|it| Bytes::from(format!("{it}"))));
+        let names: Vec<_> = (0..5000).map(|it| Bytes::from(format!("{it}"))).collect();
         for name in &names {
             let partition = rows.partitions.entry(PartitionId::of_topic(name));
             (partition.or_default().topics).insert(name.clone(), TopicRows::default());
         }
         let mut rest = &names[..];
         for part in rows.into_parts() {
-            let topics =
-                BTreeMap::from_iter(part.partitions.into_values().flat_map(|it| it.topics));
+            let topics: BTreeMap<_, _> = part
+                .partitions
+                .into_values()
+                .flat_map(|it| it.topics)
+                .collect();
             assert!(topics.len() <= 2048, "{}", topics.len());
             let next = rest.split_off(..topics.len()).unwrap();
             assert!(next.iter().all(|it| topics.contains_key(it)));

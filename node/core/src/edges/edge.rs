@@ -329,8 +329,10 @@ impl Edge {
         let aliases = self
             .facts
             .names(context.base.mesh())
-            .filter(|it| **it != self.name);
-        let aliases = aliases.take(MAX_ALIASES).cloned().collect();
+            .filter(|it| **it != self.name)
+            .take(MAX_ALIASES)
+            .cloned()
+            .collect();
         self.uplink.report_aliases(context, aliases);
         if let Some(client) = self.unused.take() {
             self.connect(context, client);

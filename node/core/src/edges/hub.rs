@@ -115,7 +115,9 @@ impl Hub {
                 .into_iter()
                 .for_each(|it| self.roster.merge_contact(it, context.now)),
             Notice::EdgeWaits(all) => self.waits.handle_member(all, context.now),
-            Notice::Forget(name) => _ = self.roster.forget(context, &name),
+            Notice::Forget(name) => {
+                self.roster.forget(context, &name);
+            }
             Notice::Custodies(all) => self.custodies.merge(all, context.now),
             Notice::Published(all) => self.published.merge(all, context.now),
             Notice::Subscribers(prefixes) => {
@@ -233,7 +235,7 @@ impl Hub {
             (Packet::Waits(all), Some(_)) => self.waits.handle_edge(client, all, context.now),
             (Packet::Gone(node), Some(_)) => {
                 let sessions = connection.sessions.range((node, 0)..=(node, u64::MAX));
-                for id in Vec::from_iter(sessions.copied()) {
+                for id in sessions.copied().collect::<Vec<_>>() {
                     self.end(context, id);
                 }
             }
@@ -271,7 +273,9 @@ impl Hub {
             }
             Output::Slow(_, change) => return Some(Output::Slow(connection?, change)),
             Output::CloseClient(_) => self.end(context, id),
-            _ => _ = self.due.insert(id),
+            _ => {
+                self.due.insert(id);
+            }
         }
         None
     }
@@ -332,8 +336,10 @@ impl Hub {
         self.finish_moves(context);
         self.spread_edges(context);
 
-        let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
-        silent.for_each(|it| context.output(Output::CloseClient(*it.0)));
+        self.connections
+            .iter()
+            .filter(|it| it.1.is_silent(now))
+            .for_each(|it| context.output(Output::CloseClient(*it.0)));
         let patience = if context.common.is_leaving {
             Time::ZERO
         } else {
@@ -343,7 +349,7 @@ impl Hub {
             .sessions
             .iter()
             .filter(|it| it.1.detached_at().is_some_and(|at| at + patience <= now));
-        for id in Vec::from_iter(over.map(|it| *it.0)) {
+        for id in over.map(|it| *it.0).collect::<Vec<_>>() {
             self.end(context, id);
         }
         self.due.extend(

@@ -41,9 +41,10 @@ impl Inbox {
     /// How many received bytes stay unacked because their frames have not been read. An incomplete
     /// frame alone does not count, or a frame larger than the send window could never arrive.
     pub(super) fn waiting(&self) -> usize {
-        match self.has_frame() {
-            true => self.rest.len() + self.whole_bytes + self.partial.len(),
-            false => 0,
+        if self.has_frame() {
+            self.rest.len() + self.whole_bytes + self.partial.len()
+        } else {
+            0
         }
     }
 

@@ -85,9 +85,10 @@ impl Lanes {
                 lane.write(stream, turn);
             }
             self.bytes -= before - lane.bytes;
-            match lane.frames.is_empty() {
-                true => _ = self.all.remove(&name),
-                false => self.turns.push_back(name),
+            if lane.frames.is_empty() {
+                _ = self.all.remove(&name)
+            } else {
+                self.turns.push_back(name)
             }
         }
         invariant("each lane has one turn", || {

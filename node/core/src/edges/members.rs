@@ -64,7 +64,7 @@ impl Members {
     }
 
     pub(super) fn broadcast(&mut self, base: &mut Base, notice: &Notice) {
-        let mut peers = BTreeSet::from_iter(base.mesh().live().iter().copied());
+        let mut peers: BTreeSet<_> = base.mesh().live().iter().copied().collect();
         // Send these kinds of notices also to nodes that are reported dead. Such a node may return
         // before its session ends, and then gets the published messages that it has missed. It must
         // not get them without these notices.

@@ -177,8 +177,9 @@ impl<T> Asked<T> {
     }
 
     fn take_if(&mut self, is_meant: impl Fn(&Open<T>) -> bool) -> BTreeMap<Bytes, Open<T>> {
-        let all = std::mem::take(&mut self.open).into_iter();
-        let (taken, rest) = all.partition(|it| is_meant(&it.1));
+        let (taken, rest) = std::mem::take(&mut self.open)
+            .into_iter()
+            .partition(|it| is_meant(&it.1));
         self.open = rest;
         taken
     }

@@ -119,9 +119,10 @@ impl Stream {
     /// turns.
     pub(super) fn send_in(&mut self, lane: &[u8], frame: &Frame) {
         let is_next = self.has_empty_lanes() && self.has_room();
-        match !self.speaks(2) || is_next && encoded_bytes(frame) <= self.piece() {
-            true => self.send(frame),
-            false => self.lanes.add(lane, frame),
+        if !self.speaks(2) || is_next && encoded_bytes(frame) <= self.piece() {
+            self.send(frame)
+        } else {
+            self.lanes.add(lane, frame)
         }
     }
 
@@ -227,8 +228,8 @@ impl Stream {
         *sent_at = now;
 
         let packed = (compresses && bytes.len() >= MIN_PACKED_BYTES)
-            .then(|| lz4_flex::block::compress(bytes));
-        let packed = packed.filter(|it| it.len() < bytes.len());
+            .then(|| lz4_flex::block::compress(bytes))
+            .filter(|it| it.len() < bytes.len());
         Some(Step::Data {
             offset: *offset,
             unpacked: packed.as_ref().map(|_| bytes.len() as u32),
@@ -337,8 +338,9 @@ impl Stream {
 /// Splits off the first `length` bytes of `buffer`. If nothing remains, the buffer gives up its
 /// allocation, because most uplink sessions are idle.
 fn split(buffer: &mut BytesMut, length: usize) -> Bytes {
-    match length == buffer.len() {
-        true => std::mem::take(buffer).freeze(),
-        false => buffer.split_to(length).freeze(),
+    if length == buffer.len() {
+        std::mem::take(buffer).freeze()
+    } else {
+        buffer.split_to(length).freeze()
     }
 }

@@ -60,9 +60,12 @@ impl HubRules {
             .map(|it| Bytes::from(it.prefix.clone()))
             .collect();
         let mut seen = BTreeSet::new();
-        let repeated = all.iter().filter(|it| !seen.insert(&it.prefix));
-        let feeds = repeated.filter(|it| it.keep == 0);
-        let feeds = feeds.map(|it| it.prefix.clone()).collect();
+        let feeds = all
+            .iter()
+            .filter(|it| !seen.insert(&it.prefix))
+            .filter(|it| it.keep == 0)
+            .map(|it| it.prefix.clone())
+            .collect();
         Self {
             all,
             keeping,
@@ -106,9 +109,10 @@ impl HubRules {
     }
 
     fn rule_of(&self, topic: &[u8]) -> Option<&HubRule> {
-        let rules = self.all.iter();
-        let matching = rules.filter(|it| topic.starts_with(it.prefix.as_bytes()));
-        matching.max_by_key(|it| it.prefix.len())
+        self.all
+            .iter()
+            .filter(|it| topic.starts_with(it.prefix.as_bytes()))
+            .max_by_key(|it| it.prefix.len())
     }
 
     /// Whether the hub's rules set `keep` for every topic with this prefix.
@@ -125,9 +129,10 @@ impl HubRules {
     pub(super) fn with(&self, own: &[TopicRule], local: &Prefixes) -> Vec<TopicRule> {
         let count = |rule: &HubRule| self.all.iter().filter(|it| *it == rule).count();
         let mut seen = BTreeSet::new();
-        let theirs = self.all.iter();
-        let theirs =
-            theirs.filter(|it| !local.covers(it.prefix.as_bytes()) && seen.insert(&it.prefix));
+        let theirs = self
+            .all
+            .iter()
+            .filter(|it| !local.covers(it.prefix.as_bytes()) && seen.insert(&it.prefix));
         let theirs = theirs.map(|rule| TopicRule {
             prefix: rule.prefix.clone(),
             order: if rule.has_one_order {

@@ -79,6 +79,8 @@ impl Usage {
 
 /// The prefixes in an edge's stored demand that are aggregates.
 pub(super) fn aggregates_in(demand: &[Bytes]) -> BTreeSet<&[u8]> {
-    let names = demand.iter();
-    names.filter_map(|it| it.strip_prefix(WATCHED)).collect()
+    demand
+        .iter()
+        .filter_map(|it| it.strip_prefix(WATCHED))
+        .collect()
 }

@@ -25,7 +25,7 @@ pub(super) fn merged(waits: impl IntoIterator<Item = Wait>) -> Vec<Wait> {
             })
             .or_insert(wait);
     }
-    let mut all = Vec::from_iter(all.into_values());
+    let mut all: Vec<_> = all.into_values().collect();
     all.sort_by_key(|it| std::cmp::Reverse(it.age));
     all
 }

@@ -163,8 +163,8 @@ impl Candidacy {
         let others = holders.difference(&self.replaced).copied();
         let other = others.filter(|it| mesh.is_live(*it)).map(rank).max();
         let rival = || {
-            let rivals = rivals(router, mesh, address).into_iter();
-            rivals
+            rivals(router, mesh, address)
+                .into_iter()
                 .map(|(node, place)| (Reverse(place), rank(node)))
                 .max()
         };
@@ -224,10 +224,16 @@ impl Candidacy {
 /// place in the line. The lowest place tries next.
 fn rivals(router: &Router, mesh: &Mesh, address: &str) -> BTreeMap<Instance, u64> {
     let first = candidate(address, 0);
-    let failed = router.announcements_under(&failed(address)).into_iter();
-    let failed = failed.filter_map(|(node, place)| Some((node, place.parse().ok()?)));
-    let all = router.announcers_of(&first).map(|it| (it, 0)).chain(failed);
-    all.filter(|(node, _)| mesh.live().contains(node)).collect()
+    let failed = router
+        .announcements_under(&failed(address))
+        .into_iter()
+        .filter_map(|(node, place)| Some((node, place.parse().ok()?)));
+    router
+        .announcers_of(&first)
+        .map(|it| (it, 0))
+        .chain(failed)
+        .filter(|(node, _)| mesh.live().contains(node))
+        .collect()
 }
 
 fn candidate(address: &str, place: u64) -> String {

@@ -193,7 +193,7 @@ impl Drain {
         if connections.has_callers {
             self.requests_until = now;
         }
-        let others = Vec::from_iter(members.into_iter().flat_map(Members::handing_off));
+        let others: Vec<_> = members.into_iter().flat_map(Members::handing_off).collect();
         let facts = self.facts(core, &others, connections);
         let act = self.hold.is_none().then(|| self.steps.advance(&facts, now));
         let Some(act) = act.flatten() else {

@@ -86,14 +86,16 @@ impl Fitness {
         let reason = failure
             .or(self.is_weightless.then_some(Standby::Weightless))
             .or(self.must_wait(members, now).then_some(Standby::Flapping));
-        let fitter = members.staying().filter(|(_, it)| it.reason < reason);
-        let mut fitter = fitter.map(|(node, _)| node);
+        let mut fitter = members
+            .staying()
+            .filter(|(_, it)| it.reason < reason)
+            .map(|(node, _)| node);
         let yields = match reason {
             _ if members.is_deaf() => has_hearing_peer(core),
             // Give up the partitions only if at least two peers are fitter, and one of them has a
             // disk. Otherwise, acked data would have no replica, or be on no disk.
             Some(Standby::DiskFailing) if !self.is_weightless => {
-                let disks = Vec::from_iter(fitter.map(|it| mesh.has_disk(it)));
+                let disks: Vec<_> = fitter.map(|it| mesh.has_disk(it)).collect();
                 disks.len() >= 2 && disks.contains(&true)
             }
             // If only one peer is fitter, give up the partitions only if this node still hears that
@@ -133,17 +135,20 @@ impl Fitness {
         let lasts =
             |since: Option<Time>, time| since.is_some_and(|it| now >= it.max(excused) + time);
         let unlinked_since = self.in_company_since.map(|it| it.max(mesh.received_at()));
-        let failing_since = self.has_targets_since.zip(self.reach.failing_since);
-        let failing_since = failing_since.map(|(one, other)| one.max(other));
+        let failing_since = self
+            .has_targets_since
+            .zip(self.reach.failing_since)
+            .map(|(one, other)| one.max(other));
         if members.is_deaf()
             || lasts(unlinked_since, SELF_UNREACHABLE_AFTER)
             || lasts(failing_since, SELF_UNREACHABLE_AFTER)
         {
             Some(Standby::Unreachable)
         } else {
-            let limit = match core.disk_stays_full() {
-                true => DISK_FULL_AFTER,
-                false => DISK_FAILS_AFTER,
+            let limit = if core.disk_stays_full() {
+                DISK_FULL_AFTER
+            } else {
+                DISK_FAILS_AFTER
             };
             let fails = lasts(core.disk_failing_since(), limit);
             (fails || core.is_disk_full_again()).then_some(Standby::DiskFailing)

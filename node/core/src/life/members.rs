@@ -17,8 +17,10 @@ pub(super) struct Members {
 impl Members {
     pub(super) fn of(topology: &Topology) -> Self {
         let own = Member::decode(&topology.record);
-        let peers = topology.peers.iter();
-        let others = peers.filter_map(|it| Some((it.instance, Member::decode(&it.record).ok()?)));
+        let others = topology
+            .peers
+            .iter()
+            .filter_map(|it| Some((it.instance, Member::decode(&it.record).ok()?)));
         Self {
             is_deaf: own.as_ref().is_ok_and(Member::is_deaf),
             own_role: own.map(|it| it.role()).unwrap_or_default(),
@@ -61,14 +63,18 @@ impl Members {
     /// The other members that have joined and are not draining, with their roles. Each owns
     /// partitions, or is on standby and would own them as a last resort.
     pub(super) fn staying(&self) -> impl Iterator<Item = (Instance, Role)> {
-        let staying = self.others.iter().filter(|(_, it)| !it.leaving);
-        let roles = staying.map(|(instance, it)| (*instance, it.role()));
-        roles.filter(|(_, role)| role.owns || role.reason.is_some())
+        self.others
+            .iter()
+            .filter(|(_, it)| !it.leaving)
+            .map(|(instance, it)| (*instance, it.role()))
+            .filter(|(_, role)| role.owns || role.reason.is_some())
     }
 
     /// The other draining members that have not yet announced that their hand-off is complete.
     pub(super) fn handing_off(&self) -> impl Iterator<Item = Instance> {
-        let leaving = self.others.iter().filter(|(_, it)| it.leaving);
-        leaving.filter_map(|(instance, it)| (!it.has_handed_off()).then_some(*instance))
+        self.others
+            .iter()
+            .filter(|(_, it)| it.leaving)
+            .filter_map(|(instance, it)| (!it.has_handed_off()).then_some(*instance))
     }
 }

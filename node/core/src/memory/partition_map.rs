@@ -103,15 +103,19 @@ impl<K: RadixKey, T> PartitionMap<K, T> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (K, &T)> {
-        let leaves = self.0.iter(0).flat_map(|(key, it)| it.iter(key));
-        let items = leaves.flat_map(|(key, it)| it.iter(key));
-        items.map(|(key, it)| (K::from_bits(key), it))
+        self.0
+            .iter(0)
+            .flat_map(|(key, it)| it.iter(key))
+            .flat_map(|(key, it)| it.iter(key))
+            .map(|(key, it)| (K::from_bits(key), it))
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (K, &mut T)> {
-        let leaves = self.0.iter_mut(0).flat_map(|(key, it)| it.iter_mut(key));
-        let items = leaves.flat_map(|(key, it)| it.iter_mut(key));
-        items.map(|(key, it)| (K::from_bits(key), it))
+        self.0
+            .iter_mut(0)
+            .flat_map(|(key, it)| it.iter_mut(key))
+            .flat_map(|(key, it)| it.iter_mut(key))
+            .map(|(key, it)| (K::from_bits(key), it))
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = K> {

@@ -100,8 +100,8 @@ mod tests {
     #[test]
     fn short_and_long_names_sort_and_hash_like_their_bytes() {
         let of_length = |length| [vec![0; length], vec![1; length]];
-        let all = BTreeSet::from_iter((0..2 * INLINE_BYTES).flat_map(of_length));
-        let names = BTreeSet::from_iter(all.iter().map(|it| TopicName::from(&it[..])));
+        let all: BTreeSet<_> = (0..2 * INLINE_BYTES).flat_map(of_length).collect();
+        let names: BTreeSet<_> = all.iter().map(|it| TopicName::from(&it[..])).collect();
         assert!(names.iter().map(|it| &it[..]).eq(&all));
         let names: HashSet<TopicName> = names.into_iter().collect();
         assert!(all.iter().all(|it| names.contains(&it[..])));

@@ -265,20 +265,22 @@ impl Absences {
         self.review_replaced(now);
         (self.awaited, self.doubted, self.unmerged, self.disks) = Default::default();
 
-        let concerned = self.processes.iter();
-        let concerned = concerned.filter(|(_, it)| it.away.is_some() || it.was_awaited);
-        for process in Vec::from_iter(concerned.map(|it| *it.0)) {
+        let concerned = self
+            .processes
+            .iter()
+            .filter(|(_, it)| it.away.is_some() || it.was_awaited);
+        for process in concerned.map(|it| *it.0).collect::<Vec<_>>() {
             self.judge(mesh, process, now);
         }
 
         let live = self.live().map(|it| &it.record.statement);
         let overdue = live
             .chain([self.own.statement()])
-            .flat_map(|it| &it.overdue);
-        let overdue = overdue.map(|id| match self.processes.get(id) {
-            Some(process) => process.record.name().into(),
-            None => self.own.statement().name.clone(),
-        });
+            .flat_map(|it| &it.overdue)
+            .map(|id| match self.processes.get(id) {
+                Some(process) => process.record.name().into(),
+                None => self.own.statement().name.clone(),
+            });
         self.awaited.extend(Vec::from_iter(overdue));
         match &self.seeds {
             Some((seeds, until)) if now < *until => self.awaited.extend(seeds.clone()),
@@ -307,9 +309,10 @@ impl Absences {
         let had_last_copies = is_away && self.had_last_copies(record);
         let has_last_copies = had_last_copies && record.may_return();
         let is_lost = is_away && self.has_lost_copies(record);
-        let is_back = match is_away {
-            true => has_last_copies && self.has_successor(record),
-            false => !mesh.has_agreed(id),
+        let is_back = if is_away {
+            has_last_copies && self.has_successor(record)
+        } else {
+            !mesh.has_agreed(id)
         };
 
         // If this node drains, do not count the data of a member that has left as missing. Such a
@@ -426,17 +429,19 @@ impl Absences {
     }
 
     fn away(&self) -> impl Iterator<Item = &Record> {
-        let away = self.processes.values().filter(|it| it.away.is_some());
-        away.map(|it| &it.record)
+        self.processes
+            .values()
+            .filter(|it| it.away.is_some())
+            .map(|it| &it.record)
     }
 
     /// Whether the node of an absent process has joined again, with an intact disk.
     fn has_successor(&self, one: &Record) -> bool {
         let joined = self.live().filter(|it| it.record.fate.has_joined);
-        let mut all = joined
+        joined
             .map(|it| &it.record.statement)
-            .chain([self.own.statement()]);
-        all.any(|it| it.name == one.name() && it.stored == Stored::Intact)
+            .chain([self.own.statement()])
+            .any(|it| it.name == one.name() && it.stored == Stored::Intact)
     }
 
     /// Whether an absent process may have had data that no live node has: it had the only copy, or

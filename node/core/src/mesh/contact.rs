@@ -93,8 +93,10 @@ impl Contact {
     /// Whether either link to the peer has delivered no bytes for `LINK_SILENT_AFTER`. A link that
     /// is merely slow does not count, because it still delivers some.
     pub(super) fn lacks_link(&self, now: Awake) -> bool {
-        let mut links = self.carried_at.into_iter().zip(self.rested);
-        links.any(|(at, rested)| now >= rested.silent_since(at, now) + LINK_SILENT_AFTER)
+        self.carried_at
+            .into_iter()
+            .zip(self.rested)
+            .any(|(at, rested)| now >= rested.silent_since(at, now) + LINK_SILENT_AFTER)
     }
 
     /// Whether this node only presumes that it reaches the peer: both links rest, or nothing has

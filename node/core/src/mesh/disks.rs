@@ -9,12 +9,11 @@ impl Mesh {
     pub(crate) fn handle_disk(&mut self, node: Instance, has_disk: bool, now: Time) {
         self.is_changed |= !self.knows_disks || self.has_disk(node) != has_disk;
         self.knows_disks = true;
-        match node == self.me {
-            true => self.has_own_disk = has_disk,
-            false => {
-                let new = Contact::new(self.awake_time(now));
-                self.contacts.entry(node).or_insert(new).has_disk = has_disk;
-            }
+        if node == self.me {
+            self.has_own_disk = has_disk
+        } else {
+            let new = Contact::new(self.awake_time(now));
+            self.contacts.entry(node).or_insert(new).has_disk = has_disk;
         }
     }
 
@@ -56,9 +55,10 @@ impl Mesh {
 
     /// Whether a node is known to have a disk.
     pub fn has_disk(&self, node: Instance) -> bool {
-        match node == self.me {
-            true => self.has_own_disk,
-            false => self.contacts.get(&node).is_some_and(|it| it.has_disk),
+        if node == self.me {
+            self.has_own_disk
+        } else {
+            self.contacts.get(&node).is_some_and(|it| it.has_disk)
         }
     }
 
@@ -70,8 +70,11 @@ impl Mesh {
             // Check the disk of every live node in the ring, even if it has just given up its
             // partitions. Such a node still receives copies until the ring changes.
             let owners = self.ring.members().filter(|it| self.is_live(*it));
-            let live = self.live.iter().copied();
-            let storing = live.filter(|it| self.sites.standby(*it).is_none());
+            let storing = self
+                .live
+                .iter()
+                .copied()
+                .filter(|it| self.sites.standby(*it).is_none());
             staying.count() < 2 || !storing.chain(owners).all(|it| self.has_disk(it))
         };
         self.has_own_disk && lacks_disks()
@@ -84,9 +87,10 @@ impl Mesh {
     }
 
     fn stays(&self, node: Instance) -> bool {
-        match node == self.me {
-            true => !self.is_leaving,
-            false => self.is_live(node) && !self.sites.is_leaving(node),
+        if node == self.me {
+            !self.is_leaving
+        } else {
+            self.is_live(node) && !self.sites.is_leaving(node)
         }
     }
 

@@ -16,8 +16,12 @@ impl Mesh {
         let is_known = |peer: &Instance| {
             self.live.contains(peer) || topology.dead.contains(peer) || topology.left.contains(peer)
         };
-        let former = self.records.iter().filter(|(peer, _)| is_known(peer));
-        let mut records = BTreeMap::from_iter(former.map(|(peer, it)| (*peer, it.clone())));
+        let mut records: BTreeMap<_, _> = self
+            .records
+            .iter()
+            .filter(|(peer, _)| is_known(peer))
+            .map(|(peer, it)| (*peer, it.clone()))
+            .collect();
         for peer in &topology.peers {
             records.insert(peer.instance, peer.record.clone());
         }
@@ -37,9 +41,10 @@ impl Mesh {
     pub(crate) fn describe(&self, node: Instance) -> String {
         let name = self.name_of(node);
         let troubles = self.troubles_of(node);
-        match troubles.is_empty() {
-            true => name,
-            false => format!("{name} ({})", troubles.join(", ")),
+        if troubles.is_empty() {
+            name
+        } else {
+            format!("{name} ({})", troubles.join(", "))
         }
     }
 
@@ -68,8 +73,10 @@ impl Mesh {
             (standby == Some(Standby::Flapping), "flapping"),
             (self.is_peer_draining(node), "handing off its data"),
         ];
-        let present = all.into_iter().filter(|(is_so, _)| *is_so);
-        present.map(|(_, trouble)| trouble).collect()
+        all.into_iter()
+            .filter(|(is_so, _)| *is_so)
+            .map(|(_, trouble)| trouble)
+            .collect()
     }
 
     /// Says which nodes have entered and left the ring since the `former` one.
@@ -93,9 +100,10 @@ impl Mesh {
                 continue;
             }
             let name = self.describe(*peer);
-            waits.push(Wait::new(match contact.barrier.is_due() {
-                true => format!("barrier: waits for room on the link to {name}"),
-                false => format!("barrier: waits for {name} to agree"),
+            waits.push(Wait::new(if contact.barrier.is_due() {
+                format!("barrier: waits for room on the link to {name}")
+            } else {
+                format!("barrier: waits for {name} to agree")
             }));
         }
     }

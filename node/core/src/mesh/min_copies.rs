@@ -31,9 +31,10 @@ impl Mesh {
     /// Writes from such a node get an error instead of waiting for a replica, which could block its
     /// drain.
     pub(crate) fn is_stopping(&self, node: Instance) -> bool {
-        match node == self.me {
-            true => self.is_leaving,
-            false => self.is_peer_draining(node),
+        if node == self.me {
+            self.is_leaving
+        } else {
+            self.is_peer_draining(node)
         }
     }
 }

@@ -27,9 +27,10 @@ impl Mesh {
     /// The members whose news this node has awaited for unusually long.
     pub fn overdue_news(&self, now: Time) -> Vec<Instance> {
         let since = self.news.awaited_since;
-        match since.is_some_and(|at| now >= at + NEWS_OVERDUE_AFTER) {
-            true => self.awaited_peers().collect(),
-            false => Vec::new(),
+        if since.is_some_and(|at| now >= at + NEWS_OVERDUE_AFTER) {
+            self.awaited_peers().collect()
+        } else {
+            Vec::new()
         }
     }
 
@@ -81,9 +82,10 @@ impl Mesh {
 
     /// Whether a command waits for `node`. One whose disk fails could never store it.
     pub fn is_fit_witness(&self, node: Instance) -> bool {
-        let standby = match node == self.me {
-            true => self.own_standby(),
-            false => self.sites.standby(node),
+        let standby = if node == self.me {
+            self.own_standby()
+        } else {
+            self.sites.standby(node)
         };
         self.answers(node) && standby != Some(Standby::DiskFailing)
     }
@@ -100,7 +102,8 @@ impl Mesh {
             let is_member = self.live.contains(&peer) && !self.is_flapping(peer);
             is_member && (is_loading || !contact.barrier.is_agreed())
         };
-        let peers = self.contacts.iter();
-        peers.filter_map(move |(peer, contact)| has_news(*peer, contact).then_some(*peer))
+        self.contacts
+            .iter()
+            .filter_map(move |(peer, contact)| has_news(*peer, contact).then_some(*peer))
     }
 }

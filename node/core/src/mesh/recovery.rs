@@ -109,15 +109,19 @@ impl Mesh {
 
     /// The peers to which this node must send a barrier as soon as the link has room.
     pub fn due_barriers(&self) -> impl Iterator<Item = Instance> {
-        let due = self.contacts.iter().filter(|it| it.1.barrier.is_due());
-        due.map(|it| *it.0)
+        self.contacts
+            .iter()
+            .filter(|it| it.1.barrier.is_due())
+            .map(|it| *it.0)
     }
 
     /// If a barrier must be sent to `peer`, counts it as sent, and returns the id that the peer's
     /// answer must repeat.
     pub fn take_barrier(&mut self, peer: Instance) -> Option<u64> {
-        let contact = self.contacts.get_mut(&peer);
-        let contact = contact.filter(|it| it.barrier.is_due())?;
+        let contact = self
+            .contacts
+            .get_mut(&peer)
+            .filter(|it| it.barrier.is_due())?;
         self.barriers += 1;
         contact.barrier.note_sent(self.barriers);
         Some(self.barriers)
@@ -206,9 +210,10 @@ impl Mesh {
 
         let gaps = self.current().filter(|it| self.has_gap_to(*it)).count();
         let is_apart = gaps > 0 || has_dissent && (before.is_apart || away.is_some());
-        let changed_at = match is_apart == before.is_apart {
-            true => before.changed_at,
-            false => now,
+        let changed_at = if is_apart == before.is_apart {
+            before.changed_at
+        } else {
+            now
         };
         self.recovery = Recovery {
             away,
@@ -236,8 +241,11 @@ impl Mesh {
     /// for them.
     fn have_steady_peers_agreed(&self) -> bool {
         let is_owner = |peer| self.ring.members().any(|it| it == peer);
-        let live = self.live.iter().copied();
-        let mut steady = live.filter(|it| !self.is_flapping(*it) || is_owner(*it));
+        let mut steady = self
+            .live
+            .iter()
+            .copied()
+            .filter(|it| !self.is_flapping(*it) || is_owner(*it));
         steady.clone().next().is_some() && steady.all(|it| self.has_agreed(it))
     }
 

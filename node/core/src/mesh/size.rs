@@ -13,12 +13,13 @@ impl Mesh {
     /// 1, 2, 4 and so on places ahead in the order of instances. Each node adopts the highest
     /// reading, so it reaches all of 250 members within seven steps, and the other links can rest.
     pub(crate) fn clock_followers(&self) -> BTreeSet<Instance> {
-        let live = BTreeSet::from_iter(self.live.iter().copied());
+        let live: BTreeSet<_> = self.live.iter().copied().collect();
         if live.len() < SMALL_MESH {
             return live;
         }
-        let ring = live.range(self.me..).chain(live.range(..self.me));
-        let chosen = ring
+        let chosen = live
+            .range(self.me..)
+            .chain(live.range(..self.me))
             .zip(1usize..)
             .filter(|(_, place)| place.is_power_of_two());
         chosen.map(|(peer, _)| *peer).collect()

@@ -26,7 +26,7 @@ impl Standing {
     /// What gossip reports about each other process in `topology`: alive, unreachable, dead or
     /// left.
     pub(super) fn of_all(topology: &Topology, sites: &Sites) -> BTreeMap<Instance, Self> {
-        let mut all = BTreeMap::from_iter(topology.left.iter().map(|it| (*it, Self::Left)));
+        let mut all: BTreeMap<_, _> = topology.left.iter().map(|it| (*it, Self::Left)).collect();
         all.extend(topology.dead.iter().map(|it| (*it, Self::Dead)));
         for peer in &topology.peers {
             let standing = match sites.standby(peer.instance) {

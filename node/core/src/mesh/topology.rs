@@ -31,8 +31,11 @@ pub struct Ring {
 impl Ring {
     /// Combines a partition table with the instances of its members.
     pub fn new(table: Table, instances: HashMap<[u8; 16], Instance>) -> Self {
-        let instances = table.members().iter().map(|id| instances.get(id).copied());
-        let instances = instances.collect();
+        let instances = table
+            .members()
+            .iter()
+            .map(|id| instances.get(id).copied())
+            .collect();
         Self { table, instances }
     }
 

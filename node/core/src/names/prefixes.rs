@@ -33,8 +33,10 @@ impl Prefixes {
 
     /// The prefix with which a name begins.
     pub(crate) fn find(&self, name: &[u8]) -> Option<&Bytes> {
-        let mut before = self.0.range::<[u8], _>((Unbounded, Included(name)));
-        before.next_back().filter(|it| name.starts_with(it))
+        self.0
+            .range::<[u8], _>((Unbounded, Included(name)))
+            .next_back()
+            .filter(|it| name.starts_with(it))
     }
 
     /// Whether a name is itself one of the prefixes.
@@ -50,8 +52,9 @@ impl Prefixes {
 
     /// The names that both sets cover.
     pub(crate) fn and(&self, other: &Self) -> Self {
-        let ours = self.iter().filter(|it| other.covers(it));
-        ours.chain(other.iter().filter(|it| self.covers(it)))
+        self.iter()
+            .filter(|it| other.covers(it))
+            .chain(other.iter().filter(|it| self.covers(it)))
             .cloned()
             .collect()
     }
@@ -70,7 +73,7 @@ impl Prefixes {
     /// longest prefixes so that they merge. The result covers the same names, and maybe more.
     pub(crate) fn limited(self, max: usize) -> Self {
         let common = |(a, b): (&Bytes, &Bytes)| a.iter().zip(b).take_while(|(a, b)| a == b).count();
-        let mut shared = Vec::from_iter(self.iter().zip(self.iter().skip(1)).map(common));
+        let mut shared: Vec<_> = self.iter().zip(self.iter().skip(1)).map(common).collect();
         shared.sort_unstable();
         // Find the greatest length to truncate to that leaves at most `max` distinct prefixes. Two
         // neighbours in sort order stay distinct only if the length exceeds their common prefix.

@@ -84,9 +84,10 @@ impl Owed {
     /// Notes that a received message needs an ack with at least this `urgency`. Returns whether the
     /// pending ack has become more urgent.
     pub(super) fn add(&mut self, urgency: Urgency, now: Time) -> bool {
-        let least = match now >= self.acked_at + UNASKED_ACK_EVERY {
-            true => Urgency::Soon,
-            false => Urgency::Never,
+        let least = if now >= self.acked_at + UNASKED_ACK_EVERY {
+            Urgency::Soon
+        } else {
+            Urgency::Never
         };
         let before = self.urgency.unwrap_or_default();
         let after = before.max(urgency).max(least);

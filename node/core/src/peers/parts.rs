@@ -73,9 +73,9 @@ impl Joined {
             self.0 = buffer;
         }
 
-        part.body
-            .iter()
-            .for_each(|bytes| self.0.extend_from_slice(bytes));
+        for bytes in &part.body {
+            self.0.extend_from_slice(bytes);
+        }
         if self.0.len() > LIMITS.message_bytes {
             return Err(BadMessage::Records);
         }

@@ -236,7 +236,9 @@ mod tests {
     fn a_new_link_resends_all_unacked_messages() {
         let mut session = Session::new(SessionEpoch::FIRST);
         assert_eq!(again(&mut session), [101]);
-        (1..=4).for_each(|version| push(&mut session, version));
+        for version in 1..=4 {
+            push(&mut session, version);
+        }
         assert_eq!(again(&mut session), [0; 0]);
         assert_eq!(
             session
@@ -261,7 +263,9 @@ mod tests {
     fn messages_acked_over_the_last_link_are_not_resent() {
         let mut session = Session::new(SessionEpoch::FIRST);
         again(&mut session);
-        (1..=4).for_each(|version| push(&mut session, version));
+        for version in 1..=4 {
+            push(&mut session, version);
+        }
         session.link_up();
         let mut resend = || session.take_resend(Time::ZERO).is_some();
         assert!(resend() && resend());
@@ -279,10 +283,14 @@ mod tests {
     fn an_ack_tells_how_long_each_message_has_waited_for_its_request() {
         let mut session = Session::new(SessionEpoch::FIRST);
         again(&mut session);
-        (1..=2).for_each(|version| push(&mut session, version));
+        for version in 1..=2 {
+            push(&mut session, version);
+        }
         assert!(session.hurry() && !session.hurry());
         assert_eq!(again(&mut session), [103]);
-        (11..=13).for_each(|version| push(&mut session, version));
+        for version in 11..=13 {
+            push(&mut session, version);
+        }
         let waits = session
             .take_acked(SessionEpoch::FIRST, SessionSeq::new(4))
             .1

@@ -67,8 +67,7 @@ impl Interest {
     /// the prefix is new at this node, so that the peers must be told.
     pub(crate) fn keep(&mut self, prefix: &[u8]) -> bool {
         let version = self.version + 1;
-        let held = self.prefixes.entry(prefix.into());
-        let held = held.or_insert(Held {
+        let held = self.prefixes.entry(prefix.into()).or_insert(Held {
             connections: 0,
             since: version,
         });

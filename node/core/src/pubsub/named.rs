@@ -175,8 +175,10 @@ impl NamedClients {
     /// clients.
     pub(super) fn handle_interest(&mut self, message: &Message) {
         if let Message::Interest { changes, .. } = message {
-            let names = changes.iter().map(|(_, prefix)| prefix);
-            let names = names.filter(|it| self.clients.contains_key(*it));
+            let names = changes
+                .iter()
+                .map(|(_, prefix)| prefix)
+                .filter(|it| self.clients.contains_key(*it));
             self.changed.extend(names.cloned());
         } else {
             self.is_changed = true;

@@ -236,40 +236,39 @@ impl Remote {
     /// The bookkeeping of each batch of published messages that the peer has not acked, sent or
     /// not.
     fn tallies(&self) -> impl Iterator<Item = &Tally> {
-        let sent = self
-            .traffic
+        self.traffic
             .on_acks
             .iter()
             .filter_map(|(_, on_ack)| match on_ack {
                 OnAck::Published(tally) => Some(tally),
                 _ => None,
-            });
-        sent.chain(self.traffic.outgoing.tallies())
+            })
+            .chain(self.traffic.outgoing.tallies())
     }
 
     /// The mutable bookkeeping of each batch of published messages that the peer has not acked,
     /// sent batches first.
     fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         let traffic = &mut self.traffic;
-        let sent = traffic
+        traffic
             .on_acks
             .iter_mut()
             .filter_map(|(_, on_ack)| match on_ack {
                 OnAck::Published(tally) => Some(tally),
                 _ => None,
-            });
-        sent.chain(traffic.outgoing.tallies_mut())
+            })
+            .chain(traffic.outgoing.tallies_mut())
     }
 
     /// Notes that acks to publishers no longer wait for this peer, which is considered dead.
     /// Returns the messages in flight that were still waiting for it.
     fn excuse_batches(&mut self) -> Vec<Rc<Flight>> {
         let open = self.tallies_mut().filter(|tally| !tally.excused);
-        let flights = open.flat_map(|tally| {
+        open.flat_map(|tally| {
             tally.excused = true;
             tally.flights.clone()
-        });
-        flights.collect()
+        })
+        .collect()
     }
 
     /// Exempts the oldest batches that the peer has not acked from their publishers' budgets, up to
@@ -285,7 +284,9 @@ impl Remote {
             }
             tally.exempt = true;
             exempt += tally.bytes;
-            tally.flights.iter().for_each(|flight| each(flight));
+            for flight in &tally.flights {
+                each(flight);
+            }
         }
 
         self.traffic.exempt_bytes += exempt;
@@ -315,7 +316,9 @@ impl Remote {
     /// The count and bytes of the published messages that the peer has not acked.
     pub(crate) fn unacked_amount(&self) -> Amount {
         let mut sum = Amount::default();
-        self.tallies().for_each(|it| sum.add(it.messages, it.bytes));
+        for tally in self.tallies() {
+            sum.add(tally.messages, tally.bytes);
+        }
         sum
     }
 }

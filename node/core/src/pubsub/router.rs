@@ -145,8 +145,11 @@ impl Router {
         context.resume_publishers();
         owner.handle_tick(now);
 
-        let slow = context.clients.slow_changes(now).into_iter();
-        let changes = slow.map(|(client, change)| Output::Slow(client, change));
+        let changes = context
+            .clients
+            .slow_changes(now)
+            .into_iter()
+            .map(|(client, change)| Output::Slow(client, change));
         context.outputs.extend(changes);
         in_flight.acked.give_up_late(context);
         members.check_sessions(sessions, context, in_flight);

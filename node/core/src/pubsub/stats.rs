@@ -200,10 +200,13 @@ impl Stats {
     /// Messages dropped as [`DropReason::InterestUnknown`] were not routed.
     pub fn unaccounted(&self) -> [i64; 3] {
         let dropped = |stage: DropStage| -> u64 {
-            let reasons = DropReason::ALL.into_iter().map(|(_, reason)| reason);
-            let there = reasons.filter(|reason| reason.stage() == stage);
-            let routed = there.filter(|reason| *reason != DropReason::InterestUnknown);
-            routed.map(|reason| self.dropped[reason as usize]).sum()
+            DropReason::ALL
+                .into_iter()
+                .map(|(_, reason)| reason)
+                .filter(|reason| reason.stage() == stage)
+                .filter(|reason| *reason != DropReason::InterestUnknown)
+                .map(|reason| self.dropped[reason as usize])
+                .sum()
         };
         let balance = |came: u64, went: u64, stage: DropStage, here: u64| {
             came as i64 - went as i64 - dropped(stage) as i64 - here as i64

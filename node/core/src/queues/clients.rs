@@ -96,7 +96,8 @@ impl Queues {
             let refusal = Inner::Cancelled(client, id, Err(InquiryError::Leaving));
             return context.outputs.push_back(Output::Inner(refusal));
         }
-        (self.inquiries).add(context, client, id, queue, Inquiry::Cancel(task));
+        self.inquiries
+            .add(context, client, id, queue, Inquiry::Cancel(task));
         self.dispatch_local();
     }
 

@@ -94,7 +94,9 @@ impl QueueCopy {
                 }
             }
             Change::Gone(tasks) | Change::HandedOff(tasks) => {
-                tasks.iter().for_each(|id| drop(self.store.remove(*id)));
+                for id in tasks.iter() {
+                    drop(self.store.remove(*id));
+                }
                 if matches!(change, Change::HandedOff(_)) {
                     self.store.clear_held();
                 }
@@ -340,8 +342,9 @@ mod tests {
         let (name, all) = (Bytes::new(), copies.iter_mut());
         context.now = Time::from_secs(1);
         forget_old(&mut context, all.map(|it| (&name, it.ids())).collect(), 0);
-        let sizes = copies.each_ref();
-        let sizes = sizes.map(|it| (it.finished.len(), it.deduplication.len()));
+        let sizes = copies
+            .each_ref()
+            .map(|it| (it.finished.len(), it.deduplication.len()));
         assert_eq!(sizes, [(10, 10), (most_ranges - 10, MOST_KEYS - 10)]);
         assert!(!copies[1].has_message(10) && copies[1].has_message(11));
     }

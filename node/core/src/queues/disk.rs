@@ -103,8 +103,11 @@ impl Queues {
             copies.extend(witnessed.copy_of(queue));
             (copies, stores)
         };
-        let journal = self.context.journal.as_mut();
-        let journal = journal.expect("only a node with a disk makes batches");
+        let journal = self
+            .context
+            .journal
+            .as_mut()
+            .expect("only a node with a disk makes batches");
         journal.take_changes(seq, copies, batch, recent, now);
     }
 
@@ -141,9 +144,15 @@ pub(super) fn copies_of<'a>(
     let spares = replicas.spares().of_queue(queue);
     let mut replicas = replicas.of_queue(queue);
     replicas.extend(spares);
-    let copies = Vec::from_iter(owned.into_iter().chain(replicas.iter().map(|it| it.0)));
-    let stores = copies.iter().map(|it| &it.store);
-    let stores = stores.chain(replicas.iter().flat_map(|it| it.1.stores()));
-    let stores = stores.chain(parked.store_of(queue)).collect();
+    let copies: Vec<_> = owned
+        .into_iter()
+        .chain(replicas.iter().map(|it| it.0))
+        .collect();
+    let stores = copies
+        .iter()
+        .map(|it| &it.store)
+        .chain(replicas.iter().flat_map(|it| it.1.stores()))
+        .chain(parked.store_of(queue))
+        .collect();
     (copies, stores)
 }

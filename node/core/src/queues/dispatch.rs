@@ -165,7 +165,8 @@ impl Queues {
     }
 
     fn handle_unreplicated(&mut self, queue: &Bytes, number: u64) {
-        (self.pushes).release(&mut self.context, queue, number, Outcome::Unreplicated);
+        self.pushes
+            .release(&mut self.context, queue, number, Outcome::Unreplicated);
     }
 
     /// Handles a new session from peer `from` to this node. Messages may have been lost with the
@@ -185,7 +186,9 @@ impl Queues {
         let ticket = Ticket(ticket);
         match context.handle_noticed(from, ticket) {
             Some(queue) => self.owner.advance(context, &queue),
-            None => (self.inquiries).handle_verdict(context, from, ticket, verdict),
+            None => self
+                .inquiries
+                .handle_verdict(context, from, ticket, verdict),
         }
     }
 
@@ -209,7 +212,8 @@ impl Queues {
             Some(Addition::Found(it @ (Verdict::Cancelled | Verdict::Removed))) => Some(it),
             _ => None,
         };
-        (self.owner).handle_inquiry(context, asker, queue, inquiry, found);
+        self.owner
+            .handle_inquiry(context, asker, queue, inquiry, found);
     }
 
     fn handle_committed(&mut self, queue: &Bytes, number: u64) {
@@ -253,7 +257,8 @@ impl Queues {
                 done,
                 reclaimed,
             } => {
-                (self.replicas).note_reclaims(context, scope.as_deref(), &reclaimed);
+                self.replicas
+                    .note_reclaims(context, scope.as_deref(), &reclaimed);
                 owner.handle_find(context, (from, worker), scope, done, reclaimed);
             }
             Job::Found {

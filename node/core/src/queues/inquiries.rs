@@ -140,8 +140,10 @@ impl Inquiries {
     /// Handles a new session to or from `peer`. The inquiries that wait for this peer start over at
     /// the next tick, because a question or its answer may be lost.
     pub(super) fn handle_session(&mut self, peer: Instance) {
-        let affected = self.open.values_mut().filter(|it| it.asked.contains(&peer));
-        affected.for_each(|it| it.asked.clear());
+        self.open
+            .values_mut()
+            .filter(|it| it.asked.contains(&peer))
+            .for_each(|it| it.asked.clear());
     }
 
     /// Fails the inquiries that have timed out. Resends those that can expect no answer, for
@@ -156,11 +158,21 @@ impl Inquiries {
         let is_late = |it: &Open| it.since + INQUIRY_TIMEOUT <= now;
         let is_gone = |node: &Instance| !context.mesh.is_live(*node);
         let is_due = |it: &Open| is_late(it) || it.asked.is_empty() || it.asked.iter().any(is_gone);
-        let due = Vec::from_iter(self.open.iter().filter(|it| is_due(it.1)).map(|it| *it.0));
-        for open in Vec::from_iter(due.iter().filter_map(|it| self.open.remove(it))) {
-            match is_late(&open) {
-                true => self.end(context, open, Err(InquiryError::Late)),
-                false => self.ask(context, open, Round::Owner),
+        let due: Vec<_> = self
+            .open
+            .iter()
+            .filter(|it| is_due(it.1))
+            .map(|it| *it.0)
+            .collect();
+        for open in due
+            .iter()
+            .filter_map(|it| self.open.remove(it))
+            .collect::<Vec<_>>()
+        {
+            if is_late(&open) {
+                self.end(context, open, Err(InquiryError::Late))
+            } else {
+                self.ask(context, open, Round::Owner)
             }
         }
     }
@@ -174,8 +186,12 @@ impl Inquiries {
                 (open.inquiry, BTreeSet::from([owner]))
             }
             Round::Others => {
-                let all = mesh.live().iter().copied().chain([context.me]);
-                let others = all.filter(|it| *it != owner);
+                let others = mesh
+                    .live()
+                    .iter()
+                    .copied()
+                    .chain([context.me])
+                    .filter(|it| *it != owner);
                 (Inquiry::Leftovers, others.collect())
             }
         };
@@ -211,7 +227,9 @@ impl Inquiries {
         let Open { client, id, .. } = open;
         match self.of_clients.get_mut(&client) {
             Some(count @ 2..) => *count -= 1,
-            _ => drop(self.of_clients.remove(&client)),
+            _ => {
+                self.of_clients.remove(&client);
+            }
         }
         let answer = match open.inquiry {
             Inquiry::Cancel(_) => Inner::Cancelled(client, id, result),

@@ -168,11 +168,10 @@ impl Queues {
         }
 
         self.enter(now);
-        let tasks = Vec::from_iter(
-            tasks
-                .iter()
-                .map(|&(origin, number)| TaskId { origin, number }),
-        );
+        let tasks: Vec<_> = tasks
+            .iter()
+            .map(|&(origin, number)| TaskId { origin, number })
+            .collect();
         let me = self.context.me;
         let context = &mut self.context;
         match refusal {

@@ -89,13 +89,17 @@ impl QueueOwner {
     }
 
     pub(super) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
-        let mut all = self.queues.all().values();
-        all.any(|it| it.delays_handoff(context, to))
+        self.queues
+            .all()
+            .values()
+            .any(|it| it.delays_handoff(context, to))
     }
 
     pub(super) fn has_only_copies(&self) -> bool {
-        let mut all = self.queues.all().values();
-        all.any(|it| it.store().len() > 0 && !it.feeds().is_complete())
+        self.queues
+            .all()
+            .values()
+            .any(|it| it.store().len() > 0 && !it.feeds().is_complete())
     }
 
     pub(super) fn moving(&self) -> Moving {
@@ -111,12 +115,10 @@ impl QueueOwner {
     /// pushes of its own clients. The estimate can be too low, because a task that was handed off
     /// and then removed here is subtracted twice. So a queue with tasks counts as at least 1.
     pub(super) fn tasks_left(&self, me: Instance) -> usize {
-        let counts = self
-            .queues
+        self.queues
             .all()
             .values()
-            .map(|it| (it.tasks_beside(me), it.moved_tasks()));
-        counts
+            .map(|it| (it.tasks_beside(me), it.moved_tasks()))
             .map(|(all, moved)| all.saturating_sub(moved).max(all.min(1)))
             .sum()
     }
@@ -237,16 +239,16 @@ impl QueueOwner {
     }
 
     pub(super) fn mark_all(&mut self, context: &mut Context) {
-        self.queues
-            .iter_mut()
-            .for_each(|(_, it)| it.mark_all(context));
+        for (_, it) in self.queues.iter_mut() {
+            it.mark_all(context);
+        }
     }
 
     /// Moves replicas and queues to the nodes where they belong after the mesh has changed, and
     /// removes the workers of nodes that have gone.
     pub(super) fn rebalance(&mut self, context: &mut Context) {
         self.queues.handle_nodes(context);
-        for queue in Vec::from_iter(self.queues.all().keys().cloned()) {
+        for queue in self.queues.all().keys().cloned().collect::<Vec<_>>() {
             self.queues.rebalance(context, &queue);
             self.advance(context, &queue);
         }

@@ -95,8 +95,8 @@ impl Pushes {
     /// [`Self::mark`] and not yet committed. The item is the task's client if that is a PUSH
     /// socket, or else `None`.
     pub(super) fn marked(&self) -> impl Iterator<Item = Option<ClientId>> {
-        let queues = self.queues.values();
-        queues
+        self.queues
+            .values()
             .flat_map(|it| it.up_to(self.marked))
             .map(|push| match push.source {
                 Source::Pusher(client) => Some(client),
@@ -201,7 +201,9 @@ impl Pushes {
             }
         }
 
-        queues.iter().for_each(|queue| self.send(context, queue));
+        for queue in queues.iter() {
+            self.send(context, queue);
+        }
         if self.budget.is_at_hard_limit(&context.limits) {
             context.start_ticking();
         }
@@ -279,7 +281,9 @@ impl Pushes {
             self.add(context, source, push.queue, &push.body);
         }
 
-        queues.iter().for_each(|queue| self.send(context, queue));
+        for queue in queues.iter() {
+            self.send(context, queue);
+        }
         context.start_ticking();
     }
 

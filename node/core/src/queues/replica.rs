@@ -118,23 +118,25 @@ impl Replicas {
     /// The finished task ids and idempotency keys of all replicas, so that the caller can expire
     /// old ones.
     pub(super) fn ids(&mut self) -> impl Iterator<Item = (&Bytes, Ids<'_>)> {
-        let replicas = self.queues.iter_mut();
-        replicas.map(|(key, it)| (&key.queue, it.copy.ids()))
+        self.queues
+            .iter_mut()
+            .map(|(key, it)| (&key.queue, it.copy.ids()))
     }
 
     /// This node's replicas of a queue, from any owner. Each comes with the tasks that it had
     /// before its owner restarted the replication.
     pub(super) fn of_queue(&self, queue: &Bytes) -> Vec<(&QueueCopy, &Former)> {
         let next_owner = |from: u64| {
-            let mut later = self
-                .queues
-                .range(PeerQueue::new(Instance(from), Bytes::new())..);
-            later.next().map(|(key, _)| key.node)
+            self.queues
+                .range(PeerQueue::new(Instance(from), Bytes::new())..)
+                .next()
+                .map(|(key, _)| key.node)
         };
         let owners = std::iter::successors(next_owner(0), |it| next_owner(it.0.checked_add(1)?));
-        let replicas =
-            owners.filter_map(|owner| self.queues.get(&PeerQueue::new(owner, queue.clone())));
-        replicas.map(|it| (&it.copy, &it.former)).collect()
+        owners
+            .filter_map(|owner| self.queues.get(&PeerQueue::new(owner, queue.clone())))
+            .map(|it| (&it.copy, &it.former))
+            .collect()
     }
 
     /// Notes in the replicas that a reconnected worker is still running the `reclaimed` tasks. If
@@ -196,8 +198,10 @@ impl Replicas {
     /// The number of tasks in this node's replicas whose owners cannot be reached. This node may
     /// have the only copy of these tasks.
     pub(super) fn tasks_at_risk(&self, context: &Context) -> usize {
-        let replicas = self.queues.iter();
-        let at_risk = replicas.filter(|(key, _)| !context.mesh.is_reachable(key.node));
+        let at_risk = self
+            .queues
+            .iter()
+            .filter(|(key, _)| !context.mesh.is_reachable(key.node));
         let merging = self.spares.merging().map(|it| it.1);
         at_risk
             .map(|(_, it)| it.amount())
@@ -209,8 +213,9 @@ impl Replicas {
     /// Handles a new session to `peer`. Repeats the latest ack for each replica of that peer's
     /// queues, because acks may have been lost with the old session.
     pub(super) fn handle_link_up(&self, context: &mut Context, peer: Instance) {
-        let replicas = self.queues.iter().filter(|(key, _)| key.node == peer);
-        replicas.for_each(|(key, replica)| confirm(context, key.clone(), replica.seq));
+        for (key, replica) in self.queues.iter().filter(|(key, _)| key.node == peer) {
+            confirm(context, key.clone(), replica.seq);
+        }
         context.wake_link(peer);
     }
 
@@ -304,8 +309,12 @@ impl Replicas {
     }
 
     fn promote(&mut self, is_due: impl Fn(&PeerQueue, &Replica) -> bool) {
-        let due = self.queues.iter().filter(|(key, it)| is_due(key, it));
-        let due: Vec<PeerQueue> = due.map(|(key, _)| key.clone()).collect();
+        let due: Vec<PeerQueue> = self
+            .queues
+            .iter()
+            .filter(|(key, it)| is_due(key, it))
+            .map(|(key, _)| key.clone())
+            .collect();
         for key in due {
             if let Some(replica) = self.queues.remove(&key) {
                 self.spares.promote(key.queue, replica.copy, replica.former);

@@ -171,16 +171,22 @@ pub struct DeadTask {
 impl Queues {
     /// The queues that this node owns, sorted by name, `max` at most.
     pub fn list(&self, max: usize) -> Vec<QueueStats> {
-        let queues = self.owner.list(&self.context, max).into_iter();
-        queues.map(|it| self.with_merges(it)).collect()
+        self.owner
+            .list(&self.context, max)
+            .into_iter()
+            .map(|it| self.with_merges(it))
+            .collect()
     }
 
     /// The statistics of the `max` queues that most need attention. First come those that are
     /// paused or fail all tasks, then those that lack workers or a replica, then those with the
     /// most tasks.
     pub fn busiest(&self, max: usize) -> Vec<QueueStats> {
-        let queues = self.owner.busiest(&self.context, max).into_iter();
-        queues.map(|it| self.with_merges(it)).collect()
+        self.owner
+            .busiest(&self.context, max)
+            .into_iter()
+            .map(|it| self.with_merges(it))
+            .collect()
     }
 
     /// The names of the `max` fullest queues, each with the used fraction of its capacity, from 0
@@ -277,12 +283,15 @@ impl Queues {
     /// The bodies of a queue's tasks in all its copies at this node.
     pub fn stored_tasks(&self, name: &Bytes) -> Vec<Bytes> {
         let spares = self.replicas.spares().of_queue(name);
-        let replicas = self.replicas.of_queue(name).into_iter().chain(spares);
-        let stores =
-            replicas.flat_map(|(copy, former)| former.stores().iter().chain([&copy.store]));
-        let stores = stores.chain(self.owner.copy_of(name).map(|it| &it.store));
-        let tasks = stores.flat_map(|it| it.iter());
-        tasks.map(|(_, task)| task.body.clone()).collect()
+        self.replicas
+            .of_queue(name)
+            .into_iter()
+            .chain(spares)
+            .flat_map(|(copy, former)| former.stores().iter().chain([&copy.store]))
+            .chain(self.owner.copy_of(name).map(|it| &it.store))
+            .flat_map(|it| it.iter())
+            .map(|(_, task)| task.body.clone())
+            .collect()
     }
 
     /// The statistics of all work queues and groups at this node.
@@ -290,7 +299,7 @@ impl Queues {
         let mut stats = self.owner.stats();
         stats.workers = self.workers.len();
         let merging = self.replicas.spares().merging();
-        for queue in BTreeSet::from_iter(merging.map(|it| it.0)) {
+        for queue in merging.map(|it| it.0).collect::<BTreeSet<_>>() {
             let owned = self.owner.queue(&self.context, queue);
             stats.queues += usize::from(owned.is_none());
             let is_counted = owned.is_some_and(|it| !matches!(it.replica, Some((_, true))));
@@ -330,8 +339,11 @@ impl Queues {
         let context = &self.context;
         let limits = &self.context.limits;
         let witnessed = context.witnessed.copies().map(|it| it.1);
-        let copies = self.copies().chain(witnessed);
-        let finished = copies.map(QueueCopy::finished_bytes).sum();
+        let finished = self
+            .copies()
+            .chain(witnessed)
+            .map(QueueCopy::finished_bytes)
+            .sum();
         let most_finished = context.budgets.ranges() * RANGE_BYTES;
         let most_replicated = limits.all_bytes.saturating_add(limits.all_dead_bytes);
         let mut tables = vec![

@@ -32,7 +32,9 @@ impl Queues {
         }
 
         if let Some(journal) = &mut context.journal {
-            (context.parked).handle_finished(journal, queue, &ids, context.now);
+            context
+                .parked
+                .handle_finished(journal, queue, &ids, context.now);
         }
         if from != context.me {
             self.owner.handle_notice(context, queue, ids);

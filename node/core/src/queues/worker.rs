@@ -56,8 +56,10 @@ pub(crate) struct Workers {
 impl Workers {
     /// The number of clients that are registered as workers for at least one queue.
     pub(super) fn len(&self) -> usize {
-        let clients = self.clients.values();
-        clients.filter(|it| !it.credits().is_empty()).count()
+        self.clients
+            .values()
+            .filter(|it| !it.credits().is_empty())
+            .count()
     }
 
     pub(super) fn works(&self, client: ClientId) -> bool {
@@ -66,9 +68,11 @@ impl Workers {
     }
 
     pub(super) fn groups_with_jobs(&self, context: &Context, now: Time) -> BTreeSet<Bytes> {
-        let workers = self.clients.values();
-        let groups = workers.flat_map(|it| it.groups_with_jobs(context, now));
-        groups.cloned().collect()
+        self.clients
+            .values()
+            .flat_map(|it| it.groups_with_jobs(context, now))
+            .cloned()
+            .collect()
     }
 
     pub(super) fn in_flight_of(&self, client: ClientId) -> usize {
@@ -91,14 +95,18 @@ impl Workers {
 
     /// The queue of a task that any worker of this node has. `client` is searched first.
     pub(super) fn queue_of(&self, client: ClientId, id: TaskId) -> Option<&Bytes> {
-        let first = self.clients.get(&client).into_iter();
-        let mut all = first.chain(self.clients.values());
-        all.find_map(|it| it.queue_of(id))
+        self.clients
+            .get(&client)
+            .into_iter()
+            .chain(self.clients.values())
+            .find_map(|it| it.queue_of(id))
     }
 
     pub(super) fn queues_of(&self, client: ClientId) -> impl Iterator<Item = &Bytes> {
-        let worker = self.clients.get(&client).into_iter();
-        worker.flat_map(|it| it.credits().queues())
+        self.clients
+            .get(&client)
+            .into_iter()
+            .flat_map(|it| it.credits().queues())
     }
 
     pub(super) fn outbound_stats(&self, client: ClientId) -> OutboundStats {
@@ -213,8 +221,10 @@ impl Workers {
         tasks: Vec<Carried>,
     ) {
         let is_closed = self.is_closed(client, &queue);
-        let worker = self.clients.get_mut(&client);
-        let worker = worker.and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
+        let worker = self
+            .clients
+            .get_mut(&client)
+            .and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
         let Some(worker) = worker.filter(|_| !is_closed) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");

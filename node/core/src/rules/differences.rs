@@ -52,16 +52,18 @@ impl MeshRules {
     /// The settings that differ between members. An absent member is only listed if its value wins
     /// the merge of the topic rules, and no present member has that value.
     pub fn differences(&self, now: Time) -> Vec<Difference> {
-        let others = self.others.values();
-        let others = others.map(|it| (&it.rules, &it.flags, it.until));
-        let members = others.chain([(&self.own, &self.own_flags, None)]);
-        let members = members.map(|(rules, flags, until)| Compared {
-            name: &rules.name,
-            settings: &rules.settings,
-            flags,
-            min_copies: self.min_copies.get(&rules.version.instance).copied(),
-            left: until.map(|it| it.saturating_sub(now)),
-        });
+        let members = self
+            .others
+            .values()
+            .map(|it| (&it.rules, &it.flags, it.until))
+            .chain([(&self.own, &self.own_flags, None)])
+            .map(|(rules, flags, until)| Compared {
+                name: &rules.name,
+                settings: &rules.settings,
+                flags,
+                min_copies: self.min_copies.get(&rules.version.instance).copied(),
+                left: until.map(|it| it.saturating_sub(now)),
+            });
 
         let mut members: Vec<Compared<'_>> = members.collect();
         members.sort_by_key(|it| it.name);
@@ -70,8 +72,9 @@ impl MeshRules {
 
         let sizes = members.iter().map(|it| (it, size(it.settings.kept_size)));
         found.extend(compare(Subject::Node, "kept-size", sizes));
-        let copies = members.iter();
-        let copies = copies.filter_map(|it| Some((it, number(it.min_copies?.into()))));
+        let copies = members
+            .iter()
+            .filter_map(|it| Some((it, number(it.min_copies?.into()))));
         found.extend(compare(Subject::Node, "min-copies", copies));
         found.extend(of_queues(&members).take(MOST_LISTED));
         found.truncate(MOST_LISTED);
@@ -135,8 +138,11 @@ fn of_queues(members: &[Compared<'_>]) -> impl Iterator<Item = Difference> {
     let names: BTreeSet<&str> = rules.map(|it| &*it.name).collect();
     names.into_iter().flat_map(move |name| {
         let default = Queue::of(&WorkQueueRule::named(name));
-        let rules = members.iter().map(|it| rule_for(&it.settings.queues, name));
-        let rules = Vec::from_iter(rules.map(|it| it.unwrap_or(&default)));
+        let rules: Vec<_> = members
+            .iter()
+            .map(|it| rule_for(&it.settings.queues, name))
+            .map(|it| it.unwrap_or(&default))
+            .collect();
         let setting = |setting, value: fn(&Queue) -> Value| {
             let values = members.iter().zip(rules.iter().map(|it| value(it)));
             compare(Subject::Queue(name), setting, values)
@@ -165,7 +171,9 @@ fn compare<'a>(
     values: impl Iterator<Item = (&'a Compared<'a>, Value)>,
 ) -> Option<Difference> {
     let mut groups: BTreeMap<Value, Vec<&Compared<'_>>> = BTreeMap::new();
-    values.for_each(|(member, value)| groups.entry(value).or_default().push(member));
+    for (member, value) in values {
+        groups.entry(value).or_default().push(member);
+    }
     let highest = groups.last_key_value()?.0.clone();
     let left: Option<Vec<Time>> = groups[&highest].iter().map(|it| it.left).collect();
     let left = left.and_then(|times| times.into_iter().max());
@@ -257,9 +265,10 @@ fn unset() -> Value {
 }
 
 fn order(rule: Option<&Topic>) -> Value {
-    match rule.is_some_and(|it| it.has_one_order) {
-        true => (1, "topic".into()),
-        false => (0, "publisher".into()),
+    if rule.is_some_and(|it| it.has_one_order) {
+        (1, "topic".into())
+    } else {
+        (0, "publisher".into())
     }
 }
 

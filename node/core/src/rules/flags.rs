@@ -20,8 +20,11 @@ pub(crate) struct Flags {
 impl Flags {
     pub(crate) fn of(rules: &[TopicRule]) -> Self {
         let prefixes = |has: fn(&TopicRule) -> bool| {
-            let rules = rules.iter().filter(|it| has(it));
-            rules.map(|it| it.prefix.clone()).collect()
+            rules
+                .iter()
+                .filter(|it| has(it))
+                .map(|it| it.prefix.clone())
+                .collect()
         };
         Self {
             protected: prefixes(|it| it.is_protected),
@@ -81,6 +84,8 @@ impl Flags {
 
 /// The rule with the longest prefix that matches `prefix`.
 pub(super) fn rule_for<'a>(topics: &'a [Topic], prefix: &str) -> Option<&'a Topic> {
-    let matching = topics.iter().filter(|it| prefix.starts_with(&it.prefix));
-    matching.max_by_key(|it| it.prefix.len())
+    topics
+        .iter()
+        .filter(|it| prefix.starts_with(&it.prefix))
+        .max_by_key(|it| it.prefix.len())
 }

@@ -54,14 +54,16 @@ impl Former {
     /// The rule sets that applied before each removal of a `keep` rule, the latest first, to be
     /// stored or sent to a peer.
     pub(super) fn export(&self, now: Time) -> Vec<FormerRules> {
-        let mut all = Vec::from_iter(self.lists.iter().map(|(topics, until)| {
-            FormerRules {
+        let mut all: Vec<_> = self
+            .lists
+            .iter()
+            .map(|(topics, until)| FormerRules {
                 topics: topics.clone(),
                 age_ms: (now + RULES_REMEMBERED_FOR)
                     .saturating_sub(*until)
                     .as_millis() as u32,
-            }
-        }));
+            })
+            .collect();
         all.sort_by_key(|it| it.age_ms);
         let mut bytes = 0;
         all.retain(|rules| {
@@ -80,7 +82,7 @@ impl Former {
         previous: &[TopicRule],
         now: Time,
     ) -> Vec<TopicRule> {
-        let topics = Vec::from_iter(current.iter().map(Topic::of));
+        let topics: Vec<_> = current.iter().map(Topic::of).collect();
         self.lists
             .retain(|list, until| now < *until && keeps_more(list, &topics));
         while self.lists.len() > MOST_LISTS {
@@ -90,12 +92,16 @@ impl Former {
         }
 
         let former = self.lists.keys().map(Vec::as_slice);
-        let lists = Vec::from_iter([&topics[..]].into_iter().chain(former));
+        let lists: Vec<_> = [&topics[..]].into_iter().chain(former).collect();
         let mut applied = Vec::new();
         let before = std::mem::take(&mut self.removed);
         for_each_prefix(&lists, |prefix, rules| {
-            let former = rules[1..].iter().zip(self.lists.values());
-            let until = former.filter(|it| keeps(*it.0)).map(|it| *it.1).max();
+            let until = rules[1..]
+                .iter()
+                .zip(self.lists.values())
+                .filter(|it| keeps(*it.0))
+                .map(|it| *it.1)
+                .max();
             let rule = rules[0].and_then(|rule| current.iter().find(|it| it.prefix == rule.prefix));
             // An edge no longer needs its copies of topics that have become feeds at its hub.
             let is_kept = keeps(rules[0]) || rule.is_some_and(|it| it.is_feed);
@@ -133,8 +139,10 @@ impl Former {
     /// The prefixes that have lost their `keep` rule, each with the time until its values are
     /// erased.
     pub(super) fn removed(&self, now: Time) -> Vec<(String, Time)> {
-        let removed = self.removed.iter();
-        Vec::from_iter(removed.map(|(prefix, until)| (prefix.clone(), until.saturating_sub(now))))
+        self.removed
+            .iter()
+            .map(|(prefix, until)| (prefix.clone(), until.saturating_sub(now)))
+            .collect()
     }
 }
 

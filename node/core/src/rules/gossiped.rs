@@ -60,7 +60,11 @@ impl MeshRules {
     /// Reads the topic rules in the peers' gossip records. Until the next call, a peer with rules
     /// in its gossip record counts as present, so that its rules do not expire.
     pub(crate) fn read_gossiped(&mut self, topology: &Topology) -> Vec<(MemberRules, Positions)> {
-        let all = Vec::from_iter(topology.peers.iter().filter_map(|it| self.read(&it.record)));
+        let all: Vec<_> = topology
+            .peers
+            .iter()
+            .filter_map(|it| self.read(&it.record))
+            .collect();
         self.gossiping = all.iter().map(|it| it.0.version.instance).collect();
         all
     }
@@ -78,7 +82,7 @@ impl MeshRules {
         known.iter().for_each(|it| flags.extend(&it.flags));
 
         let before = known.map_or(&[][..], |it| &it.rules.settings.topics);
-        let topics = Vec::from_iter(merge(&[before, &topics]).iter().map(Topic::of));
+        let topics: Vec<_> = merge(&[before, &topics]).iter().map(Topic::of).collect();
         let positions = flags.positions(&topics);
         // Gossip carries only topic rules, so keep the member's other settings as last known. If
         // none are known, use this node's, so that they are not reported as differing between

@@ -77,9 +77,10 @@ pub(super) fn strongest(prefix: &str, rules: &[Option<&Topic>]) -> TopicRule {
     let times: Option<Vec<u64>> = keeping.map(|it| it.keep_for_ms).collect();
     let longest = times.and_then(|times| times.into_iter().max());
     TopicRule {
-        order: match rules.clone().any(|it| it.has_one_order) {
-            true => TopicOrder::Topic,
-            false => TopicOrder::Publisher,
+        order: if rules.clone().any(|it| it.has_one_order) {
+            TopicOrder::Topic
+        } else {
+            TopicOrder::Publisher
         },
         keep: rules.map(|it| it.keep).max().unwrap_or(0),
         keep_for: longest.map(Duration::from_millis),

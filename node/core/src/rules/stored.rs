@@ -31,16 +31,21 @@ impl MeshRules {
     /// rule. Sets of rules without any `keep` are left out.
     pub(crate) fn to_stored(&self, now: Time) -> Vec<u8> {
         let matters = |it: &&Known| it.differs_from(&self.own) || it.flags != self.own_flags;
-        let members = self.others.values().filter(matters);
-        let members = members.map(|it| (it.relayed(now), it.positions()));
+        let members = self
+            .others
+            .values()
+            .filter(matters)
+            .map(|it| (it.relayed(now), it.positions()));
         let topics = self.merged.iter().map(Topic::of).collect();
-        let merged = [FormerRules { topics, age_ms: 0 }].into_iter();
-        let merged = merged.chain(self.former.export(now)).map(|former| {
-            let mut rules = MemberRules::unnamed(MERGED);
-            rules.settings.topics = former.topics;
-            rules.absent_ms = former.age_ms;
-            (rules, Positions::new())
-        });
+        let merged = [FormerRules { topics, age_ms: 0 }]
+            .into_iter()
+            .chain(self.former.export(now))
+            .map(|former| {
+                let mut rules = MemberRules::unnamed(MERGED);
+                rules.settings.topics = former.topics;
+                rules.absent_ms = former.age_ms;
+                (rules, Positions::new())
+            });
 
         let keeps = |it: &(MemberRules, _)| it.0.settings.topics.iter().any(|it| it.keep > 0);
         let mut all = Vec::new();

@@ -79,13 +79,12 @@ impl Client {
     /// requester now has.
     pub(super) fn begin(&mut self, address: &Address, number: Option<RequestSeq>) -> usize {
         self.unanswered_since = None;
-        let in_flight = match address.is_empty() {
-            true => &mut self.in_flight,
-            false => {
-                let behind = self.behind.entry(address.clone()).or_default();
-                behind.last = number;
-                &mut behind.in_flight
-            }
+        let in_flight = if address.is_empty() {
+            &mut self.in_flight
+        } else {
+            let behind = self.behind.entry(address.clone()).or_default();
+            behind.last = number;
+            &mut behind.in_flight
         };
         *in_flight += 1;
         *in_flight

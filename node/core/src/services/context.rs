@@ -188,9 +188,10 @@ impl Context {
         if to == self.me {
             self.inbox.push_back(message);
         } else if self.mesh.live().contains(&to) {
-            match self.is_full(to) {
-                true => self.send_to_full(to, message),
-                false => self.enqueue(to, message),
+            if self.is_full(to) {
+                self.send_to_full(to, message)
+            } else {
+                self.enqueue(to, message)
             }
         }
     }

@@ -123,7 +123,9 @@ impl Services {
                 }
             }
             Waiting::Abandoned(requests) => {
-                requests.iter().for_each(|it| context.withdrawn.insert(*it));
+                for request in requests.iter() {
+                    context.withdrawn.insert(*request);
+                }
                 workers.abandon(context, requests);
             }
             Waiting::PassedOn { id, to } => asks.handle_passed_on(context, from, id, to),

@@ -114,8 +114,9 @@ impl Services {
     /// that it made at or before `time`.
     pub(crate) fn has_plain_calls_from(&self, time: Time) -> bool {
         let running = self.asks.running_since(time);
-        let mut clients = running.filter_map(|it| self.context.clients.get(&it));
-        clients.any(|it| matches!(it.sender, Sender::Req) || it.target.is_some())
+        running
+            .filter_map(|it| self.context.clients.get(&it))
+            .any(|it| matches!(it.sender, Sender::Req) || it.target.is_some())
     }
 }
 

@@ -47,9 +47,10 @@ impl Links {
 
     pub(super) fn push(&mut self, peer: Instance, message: Message, now: Time) {
         let link = self.links.entry(peer).or_default();
-        let message = match link.waiting.len() < COPY_AFTER {
-            true => message,
-            false => message.compact(),
+        let message = if link.waiting.len() < COPY_AFTER {
+            message
+        } else {
+            message.compact()
         };
         link.bytes += message.cost();
         link.waiting.push_back((now, message));

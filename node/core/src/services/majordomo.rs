@@ -159,13 +159,16 @@ impl Majordomo {
                     (Some(id), true) => workers.finish(context, client, id, answer),
                     // Send a partial reply to the requester without freeing the worker's credit,
                     // because the worker stays busy until its final reply.
-                    (Some(id), false) => drop(workers.send(context, client, id, answer, false)),
+                    (Some(id), false) => {
+                        workers.send(context, client, id, answer, false);
+                    }
                     (None, _) => {}
                 }
 
-                let stays = match is_ready {
-                    true => !workers.is_retiring || workers.in_flight_of(client) > 0,
-                    false => !context.mesh.live().is_empty(),
+                let stays = if is_ready {
+                    !workers.is_retiring || workers.in_flight_of(client) > 0
+                } else {
+                    !context.mesh.live().is_empty()
                 };
                 if !(is_dismissed || id.is_some() && stays) {
                     self.dismiss(context, workers, client, format);

@@ -120,8 +120,11 @@ impl Pools {
 
     /// The requests that wait for a worker of a service.
     pub(super) fn requests_of(&self, service: &Bytes) -> impl Iterator<Item = RequestId> {
-        let pool = self.pools.get(service).into_iter();
-        pool.flat_map(|it| &it.queue).map(|it| it.id)
+        self.pools
+            .get(service)
+            .into_iter()
+            .flat_map(|it| &it.queue)
+            .map(|it| it.id)
     }
 
     fn in_use(&self) -> impl Iterator<Item = (&Bytes, &Pool)> {

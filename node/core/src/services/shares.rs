@@ -55,7 +55,9 @@ impl Shares {
         share.bytes -= bytes;
         match share.by_service.get_mut(service) {
             Some(open @ 2..) => *open -= 1,
-            _ => drop(share.by_service.remove(service)),
+            _ => {
+                share.by_service.remove(service);
+            }
         }
         if share.requests == 0 {
             invariant("a client without requests uses none of its share", || {

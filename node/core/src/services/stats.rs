@@ -117,7 +117,7 @@ impl Services {
     /// How many of this node's clients wait for the next messages of a topic.
     pub fn followers_of(&self, topic: &[u8]) -> usize {
         let reads = self.reads.followed().filter(|it| it.1 == topic);
-        BTreeSet::from_iter(reads.map(|it| it.0)).len()
+        reads.map(|it| it.0).collect::<BTreeSet<_>>().len()
     }
 
     /// The topics for whose next messages a client waits.
@@ -208,7 +208,11 @@ impl Services {
     /// oldest first.
     pub fn steps_of(&self, id: RequestId) -> Vec<TracedStep> {
         let same = |other: &RequestId| (other.requester, other.number) == (id.requester, id.number);
-        let steps = self.context.steps.iter();
-        steps.filter(|(_, other, _)| same(other)).copied().collect()
+        self.context
+            .steps
+            .iter()
+            .filter(|(_, other, _)| same(other))
+            .copied()
+            .collect()
     }
 }

@@ -237,10 +237,13 @@ fn giving_up(message: &Parts<'_>, reply: Reply) -> Result<Verb, Refusal> {
     let is_direct = reply.address.is_empty();
     let milliseconds = |text: &[u8]| str::from_utf8(text).ok()?.parse().ok();
     let verb = match (message.first(), message.get(1), message.count()) {
-        (b"$zmesh.timeout", Some(time), 2) if is_direct => match time.is_empty() {
-            true => Some(Verb::Timeout(None)),
-            false => milliseconds(&time).map(|it| Verb::Timeout(Some(Time::from_millis(it)))),
-        },
+        (b"$zmesh.timeout", Some(time), 2) if is_direct => {
+            if time.is_empty() {
+                Some(Verb::Timeout(None))
+            } else {
+                milliseconds(&time).map(|it| Verb::Timeout(Some(Time::from_millis(it))))
+            }
+        }
         (b"$zmesh.withdraw", _, 1) if !is_direct => Some(Verb::Withdraw(reply.address.clone())),
         (b"$zmesh.expired", Some(id), 2) => Some(Verb::Expired { id }),
         _ => None,

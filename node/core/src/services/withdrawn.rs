@@ -35,9 +35,10 @@ impl Withdrawn {
 
     /// The current margin of a request that has arrived with this one.
     pub(super) fn margin_of(&self, id: RequestId, margin: Margin) -> Margin {
-        match self.ids.contains(&id.of_all_attempts()) {
-            true => Margin::ALL,
-            false => margin,
+        if self.ids.contains(&id.of_all_attempts()) {
+            Margin::ALL
+        } else {
+            margin
         }
     }
 }

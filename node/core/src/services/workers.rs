@@ -197,8 +197,10 @@ impl Workers {
     }
 
     pub(super) fn services_of(&self, client: ClientId) -> impl Iterator<Item = &Bytes> {
-        let worker = self.workers.get(&client).into_iter();
-        worker.flat_map(|it| it.services.keys())
+        self.workers
+            .get(&client)
+            .into_iter()
+            .flat_map(|it| it.services.keys())
     }
 
     /// Whether the worker `client` has an unanswered request whose deadline has not passed.
@@ -225,8 +227,10 @@ impl Workers {
 
     /// The worker of this node that has received request `id` and not answered it yet.
     pub(super) fn holder(&self, id: RequestId) -> Option<ClientId> {
-        let mut workers = self.workers.iter();
-        let holder = workers.find(|(_, worker)| worker.in_flight.contains_key(&id));
+        let holder = self
+            .workers
+            .iter()
+            .find(|(_, worker)| worker.in_flight.contains_key(&id));
         holder.map(|(client, _)| *client)
     }
 
@@ -337,9 +341,10 @@ impl Workers {
             service,
             request,
         };
-        match patience.is_endless() {
-            true => self.pass_gate(context, work),
-            false => self.accept_unless_taken(context, work),
+        if patience.is_endless() {
+            self.pass_gate(context, work)
+        } else {
+            self.accept_unless_taken(context, work)
         }
     }
 
@@ -350,9 +355,10 @@ impl Workers {
         match self.service(worker, &service).filter(|_| is_open) {
             Some(served) => {
                 served.queue.push_back(work.request);
-                match served.in_flight < served.credit {
-                    true => self.hand_over(context, worker, &service),
-                    false => served.report_overbooked(context, worker, service),
+                if served.in_flight < served.credit {
+                    self.hand_over(context, worker, &service)
+                } else {
+                    served.report_overbooked(context, worker, service)
                 }
             }
             // Return the request to the owner, because the worker has gone or this node is about to
@@ -500,9 +506,10 @@ impl Workers {
 fn give_up(context: &mut Context, client: ClientId, service: &Bytes, served: Service) {
     context.send(served.owner, deregistration(client, service));
     for queued in served.queue {
-        match queued.is_pinned {
-            true => all::fail_gone(context, queued.id),
-            false => queued.send_back(context, served.owner, service),
+        if queued.is_pinned {
+            all::fail_gone(context, queued.id)
+        } else {
+            queued.send_back(context, served.owner, service)
         }
     }
 }

@@ -155,13 +155,19 @@ impl ClientRule {
             return vec![asked.to_vec()];
         }
 
-        let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
-        let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
-        let narrower = narrower.filter(|it| !is_reserved(it) || !asked.is_empty());
+        let narrower = self
+            .prefixes(Right::Subscribe)
+            .unwrap_or_default()
+            .iter()
+            .map(String::as_bytes)
+            .filter(|it| it.starts_with(asked))
+            .filter(|it| !is_reserved(it) || !asked.is_empty());
         // Leave out permitted prefixes like `$zmesh.client.NAME`. Subscribing to one would make the
         // subscriber the named client `NAME`, which it has not asked for.
-        let narrower = narrower.filter(|it| !is_name(it));
-        let mut narrower: Vec<Vec<u8>> = narrower.map(<[u8]>::to_vec).collect();
+        let mut narrower: Vec<Vec<u8>> = narrower
+            .filter(|it| !is_name(it))
+            .map(<[u8]>::to_vec)
+            .collect();
         if asks_for(DENIED_TOPIC, asked) {
             narrower.push(DENIED_TOPIC.to_vec());
         }

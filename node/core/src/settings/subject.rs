@@ -149,8 +149,10 @@ impl<R> RuleSet<R> {
     /// longest matching prefix, or else the default.
     pub fn get(&self, name: &[u8]) -> &R {
         let by_prefix = |shortest: usize| {
-            let mut lengths = self.lengths.range(shortest..=name.len()).rev();
-            lengths.find_map(|length| self.prefixes.get(&name[..*length]))
+            self.lengths
+                .range(shortest..=name.len())
+                .rev()
+                .find_map(|length| self.prefixes.get(&name[..*length]))
         };
         let rule = match groups::parts(name) {
             // Use the default rule if the group's name is empty. That group is internal to an edge,

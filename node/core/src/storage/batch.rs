@@ -80,10 +80,11 @@ impl Batch {
                 part.replaces_finished = std::mem::take(&mut queue.replaces_finished);
             }
 
-            let erased = queue
+            let mut erased: Vec<_> = queue
                 .tasks
-                .extract_if(.., |it| it.1.is_none() && !waiting.contains(&it.0));
-            let mut erased = Vec::from_iter(erased.map(|it| it.0));
+                .extract_if(.., |it| it.1.is_none() && !waiting.contains(&it.0))
+                .map(|it| it.0)
+                .collect();
             erased.sort_unstable();
 
             for run in erased.chunk_by(|a, b| b.1 % RUN != 0 && *a == (b.0, b.1 - 1)) {
@@ -101,9 +102,10 @@ impl Batch {
         // split them. They include the highest sequence number of each origin, so writing only some
         // could record messages as stored that the disk lacks.
         for (partition, rows) in std::mem::take(&mut self.rows.partitions) {
-            match needs_room(&rows) {
-                true => self.rows.partitions.insert(partition, rows),
-                false => parts.at_next_place().partitions.insert(partition, rows),
+            if needs_room(&rows) {
+                self.rows.partitions.insert(partition, rows)
+            } else {
+                parts.at_next_place().partitions.insert(partition, rows)
             };
         }
         parts.all
@@ -113,8 +115,11 @@ impl Batch {
 /// Whether a partition's changes take more disk space: they add a value, or all their topics are
 /// new to the disk.
 fn needs_room(rows: &PartitionRows) -> bool {
-    let entries = rows.topics.values().flat_map(|it| &it.entries);
-    let mut messages = entries.filter_map(|it| it.1.message.as_ref());
+    let mut messages = rows
+        .topics
+        .values()
+        .flat_map(|it| &it.entries)
+        .filter_map(|it| it.1.message.as_ref());
     messages.any(|it| !LastValues::is_deletion(it))
         || rows.new_topics.len() >= rows.topics.len().max(1)
 }

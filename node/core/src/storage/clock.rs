@@ -60,9 +60,10 @@ pub(super) struct Clock {
 
 impl Clock {
     pub(super) fn new(stored: Clocks, wall: Time, now: Time) -> Self {
-        let opened = match stored == Clocks::default() {
-            true => Clocks::new(wall),
-            false => stored,
+        let opened = if stored == Clocks::default() {
+            Clocks::new(wall)
+        } else {
+            stored
         };
         Self {
             opened,
@@ -123,7 +124,7 @@ impl Clock {
         now: Time,
     ) {
         let own = self.at_opening(millis(wall), now);
-        let mut walls = Vec::from_iter(self.walls.values().copied());
+        let mut walls: Vec<_> = self.walls.values().copied().collect();
         walls.sort_unstable();
 
         let others = walls.get(walls.len() / 2).copied().unwrap_or(own);
@@ -138,9 +139,10 @@ impl Clock {
         // longer.
         let ran = ran.min(since(own.max(others)));
         let witnesses = stored.extension.as_ref().map(|it| &it.witnesses[..]);
-        let down = match heard.any(|it| witnesses.unwrap_or_default().contains(&it.0)) {
-            true => ran,
-            false => ran.max(agreed_ms),
+        let down = if heard.any(|it| witnesses.unwrap_or_default().contains(&it.0)) {
+            ran
+        } else {
+            ran.max(agreed_ms)
         };
         self.opened.elapsed = self.opened.elapsed.saturating_add(down);
 
@@ -159,8 +161,9 @@ impl Clock {
     /// result at most to `agreed_ms`, the downtime that the wall clocks show.
     fn counted(&self, stored: MeshTime, mesh: MeshTime, agreed_ms: u64, now: Time) -> u64 {
         let ran = self.at_opening(mesh.ms, now).saturating_sub(stored.ms);
-        let awake = self.at_opening(mesh.awake_ms(), now);
-        let awake = awake.saturating_sub(stored.awake_ms());
+        let awake = self
+            .at_opening(mesh.awake_ms(), now)
+            .saturating_sub(stored.awake_ms());
         // Subtract `PAUSE`, the shortest pause that a node detects, to get the time for which the
         // members have certainly run. They may have had a shorter pause without noticing it.
         let certain = awake.saturating_sub(millis(PAUSE));
@@ -182,7 +185,7 @@ pub(super) fn was_set(before: Clocks, after: Clocks) -> bool {
 /// The instance ids of the live peers to list in the disk's header. If one of them still runs when
 /// this node restarts, its clock shows how long this node was down.
 pub(super) fn witnesses(mesh: &Mesh) -> Vec<u64> {
-    let mut all = Vec::from_iter(mesh.live().iter().map(|it| it.0));
+    let mut all: Vec<_> = mesh.live().iter().map(|it| it.0).collect();
     all.sort_unstable();
     all.truncate(MAX_WITNESSES);
     all

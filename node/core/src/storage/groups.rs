@@ -41,8 +41,10 @@ pub(super) struct Groups {
 
 impl Groups {
     pub(super) fn new(mut names: Vec<Vec<u8>>) -> Self {
-        let edges = names.extract_if(.., |it| it.starts_with(EDGE));
-        let edges = edges.map(|it| it[EDGE.len()..].to_vec()).collect();
+        let edges = names
+            .extract_if(.., |it| it.starts_with(EDGE))
+            .map(|it| it[EDGE.len()..].to_vec())
+            .collect();
         let acked = names.extract_if(.., |it| it.starts_with(CUT_OFF));
         let acked_while_cut_off = acked
             .map(|it| it[CUT_OFF.len()..].to_vec().into())
@@ -108,7 +110,7 @@ impl Groups {
         if is_leaving {
             // While this node drains, add new groups to the stored list, but remove none. A group
             // whose clients have disconnected may get them back when this node restarts.
-            let all = BTreeSet::from_iter(names.into_iter().chain(self.names.clone()));
+            let all: BTreeSet<_> = names.into_iter().chain(self.names.clone()).collect();
             names = Vec::from_iter(all);
         }
         self.is_changed |= names != self.names;

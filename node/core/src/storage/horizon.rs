@@ -144,7 +144,7 @@ impl Horizon {
     /// the time up to which all queues and partitions count as having forgotten their finished ids,
     /// to the latest dropped time.
     fn raise_floor(&mut self) {
-        let mut times = Vec::from_iter(self.scopes.values().map(|it| it.ms));
+        let mut times: Vec<_> = self.scopes.values().map(|it| it.ms).collect();
         self.floor_ms = self
             .floor_ms
             .max(*times.select_nth_unstable(MAX_SCOPES / 4).1);
@@ -189,9 +189,10 @@ impl Horizon {
             return BTreeSet::new();
         }
         self.clock_told_at = now;
-        match may_have_jumped {
-            true => mesh.live().iter().copied().collect(),
-            false => mesh.clock_followers(),
+        if may_have_jumped {
+            mesh.live().iter().copied().collect()
+        } else {
+            mesh.clock_followers()
         }
     }
 
@@ -200,8 +201,11 @@ impl Horizon {
     /// later changes are included. Sets `known` to the current version.
     pub(super) fn tell(&self, known: &mut Option<u64>) -> Vec<(u64, u64)> {
         let known = known.replace(self.version);
-        let new = self.scopes.iter().filter(|it| Some(it.1.version) > known);
-        new.map(|(scope, it)| (scope.0, it.ms)).collect()
+        self.scopes
+            .iter()
+            .filter(|it| Some(it.1.version) > known)
+            .map(|(scope, it)| (scope.0, it.ms))
+            .collect()
     }
 
     /// Removes and returns the stored tasks and values that are too old to merge. A queue or

@@ -39,7 +39,9 @@ impl Members {
             // Treat all listed members as seen just now, so that they do not expire at once. A
             // header without clocks means that the database was lost, and only the members' names
             // have survived.
-            remembered.values_mut().for_each(|at| *at = clocks.running);
+            for at in remembered.values_mut() {
+                *at = clocks.running;
+            }
         }
 
         let disks = stored.extension.iter().flat_map(|it| &it.disks);
@@ -69,9 +71,10 @@ impl Members {
 
     /// Updates the set of live peers from `topology`. Returns whether it has changed.
     pub(super) fn set_live(&mut self, topology: &Topology, clocks: Clocks) -> bool {
-        let peers = topology.peers.iter();
-        let names =
-            peers.filter_map(|it| Some((Member::decode(&it.record).ok()?.name, it.instance)));
+        let names = topology
+            .peers
+            .iter()
+            .filter_map(|it| Some((Member::decode(&it.record).ok()?.name, it.instance)));
         let live = BTreeMap::from_iter(names);
         if live == self.live {
             return false;

@@ -35,12 +35,15 @@ struct Row {
 
 impl Recent {
     pub(super) fn of(stored: &Rows) -> Self {
-        let rows = stored.recent.iter();
-        let rows = VecDeque::from_iter(rows.map(|(key, ids)| Row {
-            number: *key,
-            written_at: ids.written_at,
-            keys: ids.len(),
-        }));
+        let rows: VecDeque<_> = stored
+            .recent
+            .iter()
+            .map(|(key, ids)| Row {
+                number: *key,
+                written_at: ids.written_at,
+                keys: ids.len(),
+            })
+            .collect();
         let ids = rows.iter().map(|it| it.keys).sum();
         Self { rows, ids }
     }

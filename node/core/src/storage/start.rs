@@ -104,8 +104,10 @@ impl Start {
     /// The live peers that are past their own start: they have reported that they have no stored
     /// data left to merge.
     fn running<'a>(&'a self, mesh: &'a Mesh) -> impl Iterator<Item = Instance> {
-        let live = mesh.live().iter().copied();
-        live.filter(|it| self.heard.get(it) == Some(&false))
+        mesh.live()
+            .iter()
+            .copied()
+            .filter(|it| self.heard.get(it) == Some(&false))
     }
 
     /// Whether the whole mesh has restarted since this node was last a member. A peer that is
@@ -138,8 +140,10 @@ impl Start {
         let is_running = self.running(mesh).next().is_some();
         let is_known = |name: &str| members.is_live(name) || is_running && absences.knows(name);
         let expects_all = is_reboot && !absences.is_superseded();
-        let missing = remembered.filter(|it| expects_all && !is_known(it));
-        let missing = Vec::from_iter(missing.cloned());
+        let missing: Vec<_> = remembered
+            .filter(|it| expects_all && !is_known(it))
+            .cloned()
+            .collect();
         let is_heard = |it: &Instance| self.heard.contains_key(it);
         let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));
 
@@ -232,7 +236,11 @@ impl Start {
 }
 
 fn work_of(partition: &PartitionRows) -> usize {
-    let entries = partition.topics.values().flat_map(|it| &it.entries);
-    let sizes = entries.map(|it| it.1.message.as_ref().map_or(0, Bytes::len));
-    sizes.map(|bytes| 1 + bytes / BYTES_PER_ROW).sum()
+    partition
+        .topics
+        .values()
+        .flat_map(|it| &it.entries)
+        .map(|it| it.1.message.as_ref().map_or(0, Bytes::len))
+        .map(|bytes| 1 + bytes / BYTES_PER_ROW)
+        .sum()
 }

@@ -138,9 +138,10 @@ impl Connection {
         }
         let left = self.own_credit.checked_sub(bytes.len());
         self.own_credit = left.expect("the driver reads only what there is room for");
-        Some(match bytes.len() < COPIED_BYTES {
-            true => Bytes::copy_from_slice(&bytes),
-            false => bytes,
+        Some(if bytes.len() < COPIED_BYTES {
+            Bytes::copy_from_slice(&bytes)
+        } else {
+            bytes
         })
     }
 
@@ -162,7 +163,9 @@ impl Connection {
                 self.own_credit = self.own_credit.saturating_add(bytes as usize);
             }
             (Message::End(_), _) => self.phase = Phase::OnlyReads,
-            (Message::Close(_, error), _) => _ = self.close(error.as_deref()),
+            (Message::Close(_, error), _) => {
+                self.close(error.as_deref());
+            }
             _ => return Err("a node has broken the protocol of tunnels: this is a bug"),
         }
         Ok(())

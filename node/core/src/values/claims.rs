@@ -389,9 +389,10 @@ impl Claims {
         for awaited in self.waiting.values() {
             granted.subtract(&awaited.partitions);
         }
-        match self.waiting.is_empty() {
-            true => self.cancel(),
-            false => self.partitions.subtract(&granted),
+        if self.waiting.is_empty() {
+            self.cancel()
+        } else {
+            self.partitions.subtract(&granted)
         }
         Some(granted)
     }

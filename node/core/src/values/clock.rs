@@ -93,9 +93,10 @@ impl Readings {
             self.next_at = Some(context.now + READING_EVERY);
             self.start = clock.start();
             self.due.retain(|it| context.mesh.is_live(*it));
-            let peers = match std::mem::replace(&mut self.has_begun, true) && !has_stepped {
-                true => context.mesh.clock_followers(),
-                false => BTreeSet::from_iter(context.mesh.live().clone()),
+            let peers = if std::mem::replace(&mut self.has_begun, true) && !has_stepped {
+                context.mesh.clock_followers()
+            } else {
+                BTreeSet::from_iter(context.mesh.live().clone())
             };
             for peer in peers {
                 self.send(context, clock, peer);

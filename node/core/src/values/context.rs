@@ -88,7 +88,9 @@ impl Context {
         self.orphaned = PartitionSet::default();
 
         let members = mesh.ring().members();
-        let gone = BTreeSet::from_iter(members.filter(|it| !self.mesh.live().contains(it)));
+        let gone: BTreeSet<_> = members
+            .filter(|it| !self.mesh.live().contains(it))
+            .collect();
         for partition in PartitionSet::all().iter() {
             match self.owner_of(partition) {
                 Some(owner) if owner == self.me => self.mine.insert(partition),
@@ -182,12 +184,11 @@ impl Context {
 
     /// Queues a reply to a peer, even if this node considers that peer dead.
     pub(super) fn reply(&mut self, to: Instance, message: Message) {
-        let all = match message.is_urgent() {
-            true => &mut self.urgent,
-            false => {
-                self.open.remove(&to);
-                &mut self.messages
-            }
+        let all = if message.is_urgent() {
+            &mut self.urgent
+        } else {
+            self.open.remove(&to);
+            &mut self.messages
         };
         let waiting = all.entry(to).or_default();
         if waiting.is_empty() {
@@ -228,7 +229,8 @@ impl Context {
     pub(super) fn note_barrier(&mut self, to: Instance) {
         self.ahead
             .retain(|node, _| self.messages.contains_key(node));
-        (self.ahead).insert(to, self.messages.get(&to).map_or(0, VecDeque::len));
+        self.ahead
+            .insert(to, self.messages.get(&to).map_or(0, VecDeque::len));
     }
 
     pub(super) fn may_answer_barrier(&self, to: Instance) -> bool {
@@ -244,20 +246,25 @@ impl Context {
 
     /// Whether a message that asks a peer to sync its disk is still queued for sending.
     pub(super) fn is_asking_to_sync(&self, to: Instance) -> bool {
-        let mut waiting = self.messages.get(&to).into_iter().flatten();
-        waiting.any(|it| matches!(it, Message::Sync(_)))
+        self.messages
+            .get(&to)
+            .into_iter()
+            .flatten()
+            .any(|it| matches!(it, Message::Sync(_)))
     }
 
     /// Whether this node's final answer to a peer's claim is still queued for sending.
     pub(super) fn has_queued_answer(&self, to: Instance, claim: Term) -> bool {
-        let mut waiting = self.messages.get(&to).into_iter().flatten();
-        waiting.any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
+        self.messages
+            .get(&to)
+            .into_iter()
+            .flatten()
+            .any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
     }
 
     /// Whether pieces of copies wait for the link to a node.
     pub(super) fn is_sending_copies(&self, to: Instance) -> bool {
-        let mut waiting = self.messages.get(&to).into_iter().flatten();
-        waiting.any(|message| {
+        self.messages.get(&to).into_iter().flatten().any(|message| {
             matches!(
                 message,
                 Message::Merge(_) | Message::Delta(..) | Message::Overwritten(..)
@@ -267,9 +274,12 @@ impl Context {
 
     /// The peers for which copies of partitions are queued for sending.
     pub(super) fn awaiting_copies(&self) -> BTreeSet<Instance> {
-        let nodes = self.messages.keys().copied();
-        let busy = nodes.filter(|it| self.is_sending_copies(*it));
-        busy.chain(self.transfers.receivers()).collect()
+        self.messages
+            .keys()
+            .copied()
+            .filter(|it| self.is_sending_copies(*it))
+            .chain(self.transfers.receivers())
+            .collect()
     }
 
     /// Drops all messages for a node, because a new session begins.
@@ -282,8 +292,11 @@ impl Context {
 
     /// Whether messages or copies wait for a node that is alive.
     pub(super) fn has_messages(&self) -> bool {
-        let all = self.messages.iter().chain(&self.urgent);
-        let mut waiting = all.filter(|(_, it)| !it.is_empty());
+        let mut waiting = self
+            .messages
+            .iter()
+            .chain(&self.urgent)
+            .filter(|(_, it)| !it.is_empty());
         !self.transfers.is_empty() || waiting.any(|(node, _)| self.mesh.live().contains(node))
     }
 }

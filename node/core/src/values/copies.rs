@@ -207,7 +207,9 @@ impl Copies {
         record.header.set_resent(is_resend);
         let mut added = log.add(record, stamp);
         match &mut added {
-            Added::New => _ = self.busy.insert(partition),
+            Added::New => {
+                self.busy.insert(partition);
+            }
             Added::Finished(receivers) if has_failed => *receivers = MISSED,
             _ => {}
         }
@@ -234,9 +236,10 @@ impl Copies {
             return ReplicaAck::Outdated;
         };
 
-        match std::mem::replace(&mut replica.is_complete, true) {
-            true => ReplicaAck::Current,
-            false => ReplicaAck::Completing,
+        if std::mem::replace(&mut replica.is_complete, true) {
+            ReplicaAck::Current
+        } else {
+            ReplicaAck::Completing
         }
     }
 

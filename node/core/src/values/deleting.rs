@@ -53,9 +53,10 @@ impl Deletions {
         let publisher = me.0.to_le_bytes();
         for (index, topic) in (0_u64..).zip(topics) {
             let id = Bytes::from([number, index].map(u64::to_le_bytes).concat());
-            let (first, rest) = match topic.has_one_frame {
-                true => ([&topic.name[..], b" "].concat(), Bytes::new()),
-                false => (topic.name.clone(), last_frame(b"")),
+            let (first, rest) = if topic.has_one_frame {
+                ([&topic.name[..], b" "].concat(), Bytes::new())
+            } else {
+                (topic.name.clone(), last_frame(b""))
             };
             let key = message_key(&publisher, &id);
             router.handle_acked_publish(sessions, NOBODY, id, key, (&first, &rest), now);
@@ -76,7 +77,9 @@ impl Deletions {
         let number = id.first_chunk().copied().map_or(0, u64::from_le_bytes);
         match self.unacked.get_mut(&number) {
             Some(unacked) if is_acked => *unacked -= 1,
-            _ => drop(self.unacked.remove(&number)),
+            _ => {
+                self.unacked.remove(&number);
+            }
         }
     }
 }

@@ -115,9 +115,10 @@ impl Fetches {
         let mut wanted = readable(context, copies, claims, &fetch, &found);
         let may_get_others = context.may_get(&fetch.partitions.without(&wanted));
         let is_get = fetch.id.kind() == FetchKind::Get;
-        let is_unsure = match is_get {
-            true => context.mesh.expects_copies(),
-            false => context.mesh.was_away(),
+        let is_unsure = if is_get {
+            context.mesh.expects_copies()
+        } else {
+            context.mesh.was_away()
         };
         // Hold the request back while the requested values may still be moving to this node. If it
         // got an empty page instead, the reader would ask again and again.

@@ -187,15 +187,16 @@ impl Log {
         if let Some(latest) = self.last_of(origin)
             && number <= latest.number
         {
-            let mut waiting = self
+            let waits = self
                 .unfinished
                 .iter()
                 .skip(self.acked)
-                .map(|entry| &entry.logged.record);
-            let waits = waiting.any(|it| it.origin == origin && it.header.last() == number);
-            return match waits {
-                true => Added::Unfinished,
-                false => Added::Finished(latest.receivers),
+                .map(|entry| &entry.logged.record)
+                .any(|it| it.origin == origin && it.header.last() == number);
+            return if waits {
+                Added::Unfinished
+            } else {
+                Added::Finished(latest.receivers)
             };
         }
 
@@ -246,8 +247,9 @@ impl Log {
             ..Self::default()
         };
         log.note_stored();
-        let last_records = end.last_records.into_iter();
-        last_records.for_each(|it| log.note_last(it));
+        for record in end.last_records {
+            log.note_last(record);
+        }
         log
     }
 
@@ -270,8 +272,10 @@ impl Log {
 
     /// The records that this node has not published.
     pub(super) fn unpublished(&self) -> impl Iterator<Item = &Record> {
-        let waiting = self.unfinished.iter().skip(self.published);
-        waiting.map(|entry| &entry.logged.record)
+        self.unfinished
+            .iter()
+            .skip(self.published)
+            .map(|entry| &entry.logged.record)
     }
 
     fn note_last(&mut self, record: LastRecord) {
@@ -349,8 +353,9 @@ impl Log {
         };
         let start = self.after_finished.min(self.unfinished.len());
         let behind = self.unfinished.iter().skip(start).position(is_it);
-        let found = behind.map(|at| start + at);
-        let found = found.or_else(|| self.unfinished.iter().take(start).position(is_it));
+        let found = behind
+            .map(|at| start + at)
+            .or_else(|| self.unfinished.iter().take(start).position(is_it));
         let Some(at) = found else { return false };
 
         let entry = self.unfinished.get_mut(at).expect("it was found");
@@ -474,9 +479,9 @@ pub(super) mod tests {
     #[test]
     fn records_finish_in_any_order() {
         let mut log = Log::default();
-        (1..=3).for_each(|first| {
+        for first in 1..=3 {
             log.add(record(1, first, 1), Stamp::new(1));
-        });
+        }
         assert_eq!(log.take_unpublished(LogSeq::new(3)).count(), 3);
         log.finish(Instance(1), MessageSeq::new(2), 1);
         assert_eq!((log.finished().get(), log.published), (0, 3));

@@ -122,7 +122,9 @@ impl Offers {
     /// Schedules a check, no later than `at`, of whether this node's copies of these partitions
     /// must be sent to their owners.
     pub(super) fn check_all_at(&mut self, partitions: impl Iterator<Item = PartitionId>, at: Time) {
-        partitions.for_each(|it| self.check_at(it, at));
+        for partition in partitions {
+            self.check_at(partition, at);
+        }
     }
 
     pub(super) fn note_piece(&mut self, from: Instance, now: Time) {
@@ -176,9 +178,12 @@ impl Offers {
     /// Handles a new session to an owner. Schedules resending the copies that it has not confirmed,
     /// because they may be lost with the old session.
     pub(super) fn handle_session(&mut self, node: Instance, now: Time) {
-        let open = self.covered.iter();
-        let open = open.filter(|(_, it)| it.node == node && it.offer.is_some());
-        let open: PartitionSet = open.map(|it| it.0).collect();
+        let open: PartitionSet = self
+            .covered
+            .iter()
+            .filter(|(_, it)| it.node == node && it.offer.is_some())
+            .map(|it| it.0)
+            .collect();
         self.undelivered.unite(&open);
         self.check_all_at(open.iter(), now + OFFER_RETRY_AFTER);
         self.retries.remove(&node);
@@ -206,9 +211,10 @@ impl Offers {
     pub(super) fn open(&mut self, partition: PartitionId, node: Instance) -> OfferSeq {
         self.parked.remove(partition);
         self.spare.remove(&partition);
-        match self.is_delivered(partition, node) {
-            true => self.undelivered.remove(partition),
-            false => self.undelivered.insert(partition),
+        if self.is_delivered(partition, node) {
+            self.undelivered.remove(partition)
+        } else {
+            self.undelivered.insert(partition)
         };
         let known = self.covered.get(&partition).filter(|it| it.node == node);
         let number = known.and_then(|it| it.offer).unwrap_or_else(|| {
@@ -254,9 +260,10 @@ impl Offers {
     }
 
     fn await_receipt(&mut self, context: &Context, partition: PartitionId, wait: Time) {
-        let wait = match context.mesh.is_unreachable() {
-            true => UNREACHABLE_OFFER_RETRY_AFTER,
-            false => wait,
+        let wait = if context.mesh.is_unreachable() {
+            UNREACHABLE_OFFER_RETRY_AFTER
+        } else {
+            wait
         };
         self.due.insert(partition, context.now + wait);
     }
@@ -264,8 +271,12 @@ impl Offers {
     /// Queues the copies that are due to be sent or resent to their partitions' owners.
     pub(super) fn send_due(&mut self, context: &mut Context, copies: &Copies) {
         let now = context.now;
-        let due = self.due.iter().filter(|(_, at)| **at <= now);
-        let due: Vec<PartitionId> = due.map(|(partition, _)| *partition).collect();
+        let due: Vec<PartitionId> = self
+            .due
+            .iter()
+            .filter(|(_, at)| **at <= now)
+            .map(|(partition, _)| *partition)
+            .collect();
         if due.is_empty() {
             return;
         }
@@ -276,8 +287,7 @@ impl Offers {
         busy.extend(patient.map(|it| *it.0));
 
         for partition in due {
-            let log = copies.log(partition);
-            let log = log.filter(|_| !copies.owns(partition));
+            let log = copies.log(partition).filter(|_| !copies.owns(partition));
             // Cancel the scheduled sending if this node has no copy to hand off, or the partition
             // has no live owner. The next change of the members schedules it again.
             let Some((log, node)) = log.zip(context.heir_of(partition)) else {
@@ -285,8 +295,7 @@ impl Offers {
                 continue;
             };
 
-            let cover = self.covered.get(&partition);
-            let cover = cover.filter(|it| it.node == node);
+            let cover = self.covered.get(&partition).filter(|it| it.node == node);
             let is_covered = cover.is_some_and(|it| it.offer.is_none());
             let is_repeat = cover.is_some_and(|it| it.offer.is_some());
             let pieces_at = self.pieces_at.get(&node);
@@ -332,8 +341,10 @@ impl Offers {
         for receipt in receipts {
             let partition = receipt.partition;
             let offer = Some(receipt.offer);
-            let cover = self.covered.get_mut(&partition);
-            let cover = cover.filter(|it| **it == Cover { node: from, offer });
+            let cover = self
+                .covered
+                .get_mut(&partition)
+                .filter(|it| **it == Cover { node: from, offer });
             let Some((cover, log)) = cover.zip(copies.log(partition)) else {
                 continue;
             };
@@ -411,8 +422,9 @@ impl Offers {
         copies: &Copies,
     ) -> impl Iterator<Item = PartitionId> {
         let all = context.mine.is_empty().then(|| copies.partitions());
-        let partitions = all.into_iter().flatten();
-        let partitions = partitions.filter(|it| !self.parked.contains(*it));
-        partitions.filter(|it| context.heir_of(*it).is_some() || context.is_orphaned(*it))
+        all.into_iter()
+            .flatten()
+            .filter(|it| !self.parked.contains(*it))
+            .filter(|it| context.heir_of(*it).is_some() || context.is_orphaned(*it))
     }
 }

@@ -116,11 +116,12 @@ impl Owner {
         replicas: &mut Replicas,
         claims: &Claims,
     ) {
-        let free = self
+        let free: Vec<_> = self
             .held
             .keys()
-            .filter(|key| !claims.contains(key.partition));
-        let free = Vec::from_iter(free.copied());
+            .filter(|key| !claims.contains(key.partition))
+            .copied()
+            .collect();
         let mut held = stamping::sorted(free.iter().filter_map(|it| self.held.remove(it)));
         // Put records of departed origins first, so that they overwrite no newer value. Another
         // owner may have acked them long ago.
@@ -231,9 +232,10 @@ impl Owner {
         // meshes, the router has already sent the ack.
         if context.mesh.defers_acks() {
             let ack = Ack::Done(origin, number, receivers);
-            match is_plain {
-                true => context.output(Inner::AckToOrigin(origin, record)),
-                false => self.syncs.ack_when_synced(context, copies, partition, ack),
+            if is_plain {
+                context.output(Inner::AckToOrigin(origin, record))
+            } else {
+                self.syncs.ack_when_synced(context, copies, partition, ack)
             }
         }
         self.syncs.ack_skipped(context, copies, partition);

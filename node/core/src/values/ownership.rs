@@ -186,9 +186,10 @@ impl Ownership {
         }
 
         for (owner, partitions) in &owners {
-            let step = match self.reminders.get(owner) == Some(partitions) {
-                true => partitions.len().div_ceil(SAMPLE),
-                false => 1,
+            let step = if self.reminders.get(owner) == Some(partitions) {
+                partitions.len().div_ceil(SAMPLE)
+            } else {
+                1
             };
             let named = partitions.iter().copied().step_by(step).collect();
             context.send(*owner, Message::Superseded(named));

@@ -133,7 +133,7 @@ pub(super) fn read(
     let after = after.map_or(Bound::Unbounded, Bound::Excluded);
     let names = copies.values().names(prefix, after);
     let owned = names.filter(|it| copies.owns(it.1));
-    let names = Vec::from_iter(owned.take(limit + 1).map(|it| it.0.to_bytes()));
+    let names: Vec<_> = owned.take(limit + 1).map(|it| it.0.to_bytes()).collect();
     let mut read = Vec::new();
     let mut bytes = 0;
     let mut last = None;
@@ -144,10 +144,13 @@ pub(super) fn read(
         let is_unsynced =
             |id| syncs.is_some_and(|it| it.holds_ack(PartitionId::of_topic(&name), id));
         let is_shown = syncs.is_some() || !copies.values_mut().is_hidden(&name);
-        let entries = copies.values_mut().entries(&name, prefix, now);
-        let entries = entries.filter(|_| is_shown);
-        let listed = entries.filter(|it| !it.is_deletion() || is_unsynced(it.id()));
-        let messages = Vec::from_iter(listed.map(|it| it.message.to_bytes()));
+        let messages: Vec<_> = copies
+            .values_mut()
+            .entries(&name, prefix, now)
+            .filter(|_| is_shown)
+            .filter(|it| !it.is_deletion() || is_unsynced(it.id()))
+            .map(|it| it.message.to_bytes())
+            .collect();
         bytes += messages.iter().map(Bytes::len).sum::<usize>();
         last = Some(name.clone());
         if !messages.is_empty() {
@@ -188,9 +191,10 @@ pub(super) fn read_page(
         if builder.is_full() {
             break;
         }
-        let names = match found.contains(partition) {
-            true => copies.values().names_in(partition, &fetch.prefix),
-            false => Vec::new(),
+        let names = if found.contains(partition) {
+            copies.values().names_in(partition, &fetch.prefix)
+        } else {
+            Vec::new()
         };
         builder.topics += names.len();
         read_partition(context, copies, &mut builder, partition, &names, fetch);
@@ -230,8 +234,10 @@ fn read_partition(
         let mut last = None;
         let values = copies.values_mut();
         let is_shown = !values.is_hidden(name) && (is_get || !values.is_feed(name));
-        let entries = is_shown.then(|| values.entries(name, &fetch.prefix, now));
-        let entries = entries.into_iter().flatten();
+        let entries = is_shown
+            .then(|| values.entries(name, &fetch.prefix, now))
+            .into_iter()
+            .flatten();
         for entry in entries.filter(|it| builder.has_deletions || !it.is_deletion()) {
             builder.body.add(&entry.message);
             count += 1;
@@ -261,13 +267,14 @@ fn read_partition(
     // deleted or expired. The reader needs it to skip old messages that the next owner publishes
     // again.
     if is_refresh || !names.is_empty() {
-        let heard = heard_in(context, copies, partition).into_iter();
-        let heard = heard.filter(|it| it.1 != RETIRED || builder.retired.insert(it.0));
-        let heard = heard.map(|(origin, number)| LastHeard {
-            partition,
-            origin,
-            number,
-        });
+        let heard = heard_in(context, copies, partition)
+            .into_iter()
+            .filter(|it| it.1 != RETIRED || builder.retired.insert(it.0))
+            .map(|(origin, number)| LastHeard {
+                partition,
+                origin,
+                number,
+            });
         builder.heard.extend(heard);
     }
 }

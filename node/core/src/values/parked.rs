@@ -57,9 +57,10 @@ impl Parked {
     /// partitions and returns it.
     pub(super) fn take_needless(&mut self, context: &Context) -> PartitionSet {
         self.parking.handle_mesh(&context.mesh);
-        match self.partitions.is_empty() || self.parking.is_needed(&context.mesh) {
-            true => PartitionSet::default(),
-            false => std::mem::take(&mut self.partitions),
+        if self.partitions.is_empty() || self.parking.is_needed(&context.mesh) {
+            PartitionSet::default()
+        } else {
+            std::mem::take(&mut self.partitions)
         }
     }
 

@@ -16,9 +16,10 @@ impl LastValues {
             let bytes = values.bytes_in(partition);
             let is_mine = context.mine.contains(partition);
             let is_replica = log.is_replica && log.owner == context.heir_of(partition);
-            let lacks_replica = match self.copies.owns(partition) {
-                true => log.replica.is_some_and(|it| !it.is_complete),
-                false => is_mine && context.replica_of(partition).is_some(),
+            let lacks_replica = if self.copies.owns(partition) {
+                log.replica.is_some_and(|it| !it.is_complete)
+            } else {
+                is_mine && context.replica_of(partition).is_some()
             };
             // Count topics that came in a peer's copy as unreplicated until they are on this node's
             // disk, because a restart would lose them here.

@@ -69,9 +69,10 @@ impl Protection {
     pub(crate) fn update(&mut self, router: &mut Router, values: &LastValues, mesh: &Mesh) {
         if self.is_full != values.is_full() {
             self.is_full = !self.is_full;
-            match self.is_full {
-                true => router.announce(FULL),
-                false => router.retract(FULL),
+            if self.is_full {
+                router.announce(FULL)
+            } else {
+                router.retract(FULL)
             }
         }
         if router
@@ -95,9 +96,12 @@ impl Protection {
         // Never refuse a deletion, because it frees memory. A deletion is either a single frame
         // with only the topic, or a topic followed by empty frames. An empty frame is encoded as a
         // byte of flags and the length 0.
-        self.refuses_unless(router, topic, || match rest.is_empty() {
-            true => topic.len() <= stem(topic).len() + 1,
-            false => rest.chunks(2).all(|it| matches!(it, [0 | 1, 0])),
+        self.refuses_unless(router, topic, || {
+            if rest.is_empty() {
+                topic.len() <= stem(topic).len() + 1
+            } else {
+                rest.chunks(2).all(|it| matches!(it, [0 | 1, 0]))
+            }
         })
     }
 

@@ -47,9 +47,10 @@ impl LastValues {
     /// Asks this node or a peer for a topic's messages after a cursor.
     pub(crate) fn send_read(&mut self, node: Instance, read: Read, now: Time) {
         self.context.now = now;
-        match node == self.context.me {
-            true => self.handle_read(node, read),
-            false => self.context.send(node, Message::Read(read)),
+        if node == self.context.me {
+            self.handle_read(node, read)
+        } else {
+            self.context.send(node, Message::Read(read))
         }
     }
 
@@ -79,7 +80,7 @@ impl LastValues {
     /// of partitions without reads, because this node may restart before their followers return.
     pub(super) fn check_reads(&mut self) {
         let lost = self.last_loss();
-        let mut due = Vec::from_iter(self.reads.waiting.keys().copied());
+        let mut due: Vec<_> = self.reads.waiting.keys().copied().collect();
         if lost.is_some() {
             let is_void =
                 |it| (Some(Stamp::ZERO)..=lost).contains(&self.copies.values().epoch(it).start());
@@ -156,8 +157,10 @@ impl LastValues {
         let read = &waiting.read;
         let may_wait = context.now < waiting.until;
         let found = if is_readable {
-            let values = self.copies.values_mut();
-            let unread = values.unread(partition, &read.topic, read.start, context.now);
+            let unread =
+                self.copies
+                    .values_mut()
+                    .unread(partition, &read.topic, read.start, context.now);
             let has_news = unread.is_gap || unread.messages.clone().next().is_some();
             let waits = may_wait && !has_news && matches!(read.start, Start::At(_));
             (!waits).then(|| answer(read, unread))
@@ -216,7 +219,9 @@ fn answer<'a>(
         }
         page.add(&text.write(cursor));
         page.add(digits.1.as_bytes());
-        frames(message, 0..message.len()).for_each(|(_, body)| page.add(&message[body]));
+        for (_, body) in frames(message, 0..message.len()) {
+            page.add(&message[body]);
+        }
     }
 
     Found::Page(page.finish().into())

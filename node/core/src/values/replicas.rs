@@ -122,9 +122,10 @@ impl Replicas {
 
         for partition in refused {
             let owner = copies.log(partition).and_then(|log| log.owner);
-            let refusal = match copies.owns(partition) || owner.is_some_and(|it| it != from) {
-                true => superseded(copies, partition),
-                false => Message::Incomplete(partition),
+            let refusal = if copies.owns(partition) || owner.is_some_and(|it| it != from) {
+                superseded(copies, partition)
+            } else {
+                Message::Incomplete(partition)
             };
             self.refuse(context, from, partition, refusal);
         }
@@ -215,9 +216,10 @@ impl Replicas {
     /// `lagging` partitions, whose changes did not all fit into the batch.
     pub(super) fn handle_synced(&mut self, context: &mut Context, lagging: &PartitionSet) {
         for (owner, request) in self.asked.take_synced() {
-            let answer = match lagging.is_empty() {
-                true => Message::Synced(request),
-                false => Message::SyncedExcept(request, lagging.clone()),
+            let answer = if lagging.is_empty() {
+                Message::Synced(request)
+            } else {
+                Message::SyncedExcept(request, lagging.clone())
             };
             context.reply(owner, answer);
         }

@@ -114,8 +114,11 @@ impl Replication {
             let is_late = context.now.saturating_sub(sending.progress_at) >= REPLICA_ACK_TIMEOUT;
             is_late && !sending.unacked.is_empty() && !context.is_sending(**node)
         };
-        let stalled = self.sending.iter().filter(is_stalled);
-        stalled.map(|(node, _)| *node).collect()
+        self.sending
+            .iter()
+            .filter(is_stalled)
+            .map(|(node, _)| *node)
+            .collect()
     }
 
     /// Adds a wait for each replica that has not acked all changes.
@@ -182,8 +185,11 @@ impl Replication {
 
     /// The partitions with changes that a replica does not have yet.
     pub(super) fn unacked(&self) -> PartitionSet {
-        let unacked = self.sending.values().flat_map(|it| &it.unacked);
-        unacked.map(|it| it.partition).collect()
+        self.sending
+            .values()
+            .flat_map(|it| &it.unacked)
+            .map(|it| it.partition)
+            .collect()
     }
 
     /// Whether the replicas have acked all records and copies that this node has sent them.

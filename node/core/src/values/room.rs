@@ -77,8 +77,11 @@ impl Skipped {
 impl LastValues {
     /// The live nodes with the only copy of values for which this node lacks the memory.
     pub(crate) fn only_sources(&self) -> impl Iterator<Item = Instance> {
-        let sources = self.room.skipped.values().filter_map(Skipped::only_source);
-        sources.filter(|it| self.context.mesh.live().contains(it))
+        self.room
+            .skipped
+            .values()
+            .filter_map(Skipped::only_source)
+            .filter(|it| self.context.mesh.live().contains(it))
     }
 
     /// Stops waiting for values that this node had no memory for, if the peer that had them has
@@ -133,8 +136,7 @@ impl Room {
         }
 
         let partition = whole.partition;
-        let topics = whole.contents.topics.iter();
-        let bytes: usize = topics.map(cost_of).sum();
+        let bytes: usize = whole.contents.topics.iter().map(cost_of).sum();
         let growth = bytes.saturating_sub(copies.values().bytes_in(partition));
         let fits = growth <= self.free(copies, whole.is_replica);
         let source = (partition, whole.from);

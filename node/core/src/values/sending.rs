@@ -74,7 +74,8 @@ impl LastValues {
             transfer.rest = Some(copy);
             context.transfers.put_back(to, purpose, transfer);
         } else if copy.offer.is_none() {
-            (self.owner).note_copy_sent(context, &self.copies, partition, copy.last);
+            self.owner
+                .note_copy_sent(context, &self.copies, partition, copy.last);
         } else if copy.basis.is_none() {
             self.note_delivered(to, partition);
         }
@@ -110,7 +111,8 @@ impl LastValues {
             && self.context.mesh.is_answering(to)
             && !self.context.mesh.is_unreachable();
         let scope = if compares { Scope::Digest } else { Scope::All };
-        (self.copies).snapshot(partition, offer, scope, self.context.now)
+        self.copies
+            .snapshot(partition, offer, scope, self.context.now)
     }
 
     /// Lets the new owner `to` take a partition over, and starts waiting for it to confirm this

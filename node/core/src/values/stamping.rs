@@ -150,13 +150,15 @@ fn has_topic(record: &Record, name: &[u8]) -> bool {
 /// their order.
 pub(super) fn sorted(arrivals: impl Iterator<Item = Arrival>) -> Vec<Arrival> {
     let mut last = None;
-    let mut all = Vec::from_iter(arrivals.map(|arrival| {
-        let stream = (arrival.record.origin, arrival.record.partition());
-        let before = last.and_then(|(of, stamp)| (of == stream).then_some(stamp));
-        let stamp = arrival.stamp.max(before).unwrap_or(Stamp::ZERO);
-        last = Some((stream, stamp));
-        (stamp, arrival)
-    }));
+    let mut all: Vec<_> = arrivals
+        .map(|arrival| {
+            let stream = (arrival.record.origin, arrival.record.partition());
+            let before = last.and_then(|(of, stamp)| (of == stream).then_some(stamp));
+            let stamp = arrival.stamp.max(before).unwrap_or(Stamp::ZERO);
+            last = Some((stream, stamp));
+            (stamp, arrival)
+        })
+        .collect();
     all.sort_by_key(|(stamp, _)| *stamp);
     all.into_iter().map(|(_, it)| it).collect()
 }

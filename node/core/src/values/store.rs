@@ -290,11 +290,12 @@ impl Store {
         let keep_for = self.rules.rule_of(name).and_then(|rule| rule.keep_for);
         let is_fresh = |topic: &&Topic| !has_expired(topic, keep_for, now);
         let topic = self.topic(name).filter(is_fresh).into_iter();
-        let entries = topic.flat_map(move |topic| {
-            let entries = topic.entries();
-            entries.iter().skip(entries.len().saturating_sub(keep))
-        });
-        entries.filter(move |it| topic::matches(&it.message, prefix))
+        topic
+            .flat_map(move |topic| {
+                let entries = topic.entries();
+                entries.iter().skip(entries.len().saturating_sub(keep))
+            })
+            .filter(move |it| topic::matches(&it.message, prefix))
     }
 
     pub(super) fn has_value(&self, name: &[u8]) -> bool {
@@ -315,9 +316,11 @@ impl Store {
 
     /// For each origin, the highest sequence number that was stored in a partition.
     pub(super) fn last_seen(&self, partition: PartitionId) -> impl Iterator<Item = Id> {
-        let copy = self.copies.get(&partition).into_iter();
-        let highest = copy.flat_map(|it| it.numbers.highest());
-        highest.map(|(origin, number)| (origin, MessageSeq::new(number)))
+        self.copies
+            .get(&partition)
+            .into_iter()
+            .flat_map(|it| it.numbers.highest())
+            .map(|(origin, number)| (origin, MessageSeq::new(number)))
     }
 
     /// Number of a partition's topics, including deleted ones.
@@ -343,9 +346,10 @@ impl Store {
 
 /// A record's messages as they are stored: without an idempotency key.
 pub(super) fn unmarked_body(record: &Record) -> Bytes {
-    match is_acked(record) {
-        true => plain(&record.body),
-        false => record.body.0.clone(),
+    if is_acked(record) {
+        plain(&record.body)
+    } else {
+        record.body.0.clone()
     }
 }
 

@@ -22,9 +22,11 @@ impl LastValues {
         let values = self.copies.values();
         let now = self.context.now;
         let partitions = self.copies.partitions();
-        let topics = partitions.flat_map(|it| values.export(it, now).topics);
-        let entries = topics.flat_map(|it| it.entries);
-        entries.map(|it| it.message.0).collect()
+        partitions
+            .flat_map(|it| values.export(it, now).topics)
+            .flat_map(|it| it.entries)
+            .map(|it| it.message.0)
+            .collect()
     }
 
     /// Begins to track which values must be written to the disk. Until the disk's data has been

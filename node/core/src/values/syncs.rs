@@ -112,11 +112,11 @@ impl Syncs {
     /// node's last disk batch.
     pub(super) fn delayed(&self) -> impl Iterator<Item = PartitionId> {
         let all = (!self.lagging.is_empty()).then(|| self.waiting.keys());
-        let done = all
-            .into_iter()
+        all.into_iter()
             .flatten()
-            .filter(|it| matches!(it.1, Ack::Done(..)));
-        done.map(|it| it.0).filter(|it| self.lagging.contains(*it))
+            .filter(|it| matches!(it.1, Ack::Done(..)))
+            .map(|it| it.0)
+            .filter(|it| self.lagging.contains(*it))
     }
 
     pub(super) fn awaits_batch(&self) -> bool {
@@ -192,9 +192,10 @@ impl Syncs {
             (partition, Ack::Done(Instance(0), MessageSeq::ZERO, 0))..=(partition, Ack::Restored);
         let waiting = self.waiting.range(all).map(|(key, wait)| (*key, *wait));
         for (key, mut wait) in Vec::from_iter(waiting) {
-            match self.try_ack(context, copies, partition, key.1, &mut wait) {
-                true => self.waiting.remove(&key),
-                false => self.waiting.insert(key, wait),
+            if self.try_ack(context, copies, partition, key.1, &mut wait) {
+                self.waiting.remove(&key)
+            } else {
+                self.waiting.insert(key, wait)
             };
         }
     }

@@ -263,7 +263,7 @@ impl Topic {
         entries: impl Iterator<Item = Entry>,
         mut length: Length,
     ) -> bool {
-        let known = BTreeSet::from_iter(self.all().map(Entry::id));
+        let known: BTreeSet<_> = self.all().map(Entry::id).collect();
         let new = entries.filter(|it| !known.contains(&it.id()));
         length.hidden = length.hidden.max(self.hidden());
         self.set(self.all().cloned().chain(new).collect(), length);
@@ -283,8 +283,11 @@ impl Topic {
             entries.clear();
         }
 
-        let first = entries.iter().rposition(Entry::is_deletion).unwrap_or(0);
-        let first = first.max(entries.len().saturating_sub(length.keep));
+        let first = entries
+            .iter()
+            .rposition(Entry::is_deletion)
+            .unwrap_or(0)
+            .max(entries.len().saturating_sub(length.keep));
         let hidden = first.min(length.hidden);
         entries.drain(..first - hidden);
 

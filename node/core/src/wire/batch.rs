@@ -159,9 +159,10 @@ impl Batch {
             }
             at = end;
         }
-        match at == chunk.len() {
-            true => Ok(()),
-            false => Err(BadMessage::Records),
+        if at == chunk.len() {
+            Ok(())
+        } else {
+            Err(BadMessage::Records)
         }
     }
 
@@ -230,7 +231,9 @@ impl Batch {
     /// does not keep those large buffers alive.
     pub(crate) fn compact(&mut self) {
         if !std::mem::replace(&mut self.compacted, true) {
-            self.body.iter_mut().for_each(|part| *part = compact(part));
+            for part in &mut self.body {
+                *part = compact(part);
+            }
         }
     }
 

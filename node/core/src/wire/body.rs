@@ -54,8 +54,9 @@ impl Decode<Frame> for Body {
     fn decode<D: Decoder<Context = Frame>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let length = u32::decode(decoder)? as usize;
         let rest = decoder.context().as_mut();
-        let rest = rest.filter(|rest| rest.len() >= length);
-        let rest = rest.ok_or(DecodeError::Other(MISSING))?;
+        let rest = rest
+            .filter(|rest| rest.len() >= length)
+            .ok_or(DecodeError::Other(MISSING))?;
         Ok(Self(rest.split_to(length)))
     }
 }

@@ -76,8 +76,10 @@ impl PartitionSet {
 
     /// The set's bitmap as little-endian bytes, in which form it is sent to a client.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        let words = self.bitmap().into_iter();
-        words.flat_map(u64::to_le_bytes).collect()
+        self.bitmap()
+            .into_iter()
+            .flat_map(u64::to_le_bytes)
+            .collect()
     }
 
     /// Reads the result of [`PartitionSet::to_bytes`].
@@ -267,7 +269,10 @@ mod tests {
         let first = prop_oneof![0..400_u16, PARTITIONS - 700..PARTITIONS - 300];
         let offsets = prop::collection::vec(0..300_u16, 0..40);
         (first, offsets).prop_map(|(first, offsets)| {
-            Vec::from_iter(offsets.iter().map(|it| PartitionId::new(first + it)))
+            offsets
+                .iter()
+                .map(|it| PartitionId::new(first + it))
+                .collect::<Vec<_>>()
         })
     }
 

@@ -42,18 +42,20 @@ impl<T: Encode> Trailing<T> {
         next: &Trailing<impl Encode>,
         encoder: &mut E,
     ) -> Result<(), EncodeError> {
-        match self.is_empty() && !next.is_empty() {
-            true => (false, next).encode(encoder),
-            false => (self, next).encode(encoder),
+        if self.is_empty() && !next.is_empty() {
+            (false, next).encode(encoder)
+        } else {
+            (self, next).encode(encoder)
         }
     }
 }
 
 impl<T: Encode> Encode for Trailing<T> {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        match self.is_empty() {
-            true => Ok(()),
-            false => Some(&self.0).encode(encoder),
+        if self.is_empty() {
+            Ok(())
+        } else {
+            Some(&self.0).encode(encoder)
         }
     }
 }

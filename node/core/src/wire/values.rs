@@ -447,7 +447,10 @@ impl End {
     /// Validates the state of a log that a peer has sent: its sequence numbers must be low enough
     /// that adding to them cannot overflow.
     pub(crate) fn is_sound(&self) -> bool {
-        let numbers = self.last_records.iter().map(|it| it.number.get());
-        numbers.chain([self.last.get()]).all(|it| it <= HIGHEST)
+        self.last_records
+            .iter()
+            .map(|it| it.number.get())
+            .chain([self.last.get()])
+            .all(|it| it <= HIGHEST)
     }
 }

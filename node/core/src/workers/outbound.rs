@@ -63,9 +63,10 @@ impl Outbound {
     /// `body`. Returns whether the queue was empty before.
     pub(crate) fn push<F: AsRef<[u8]>>(&mut self, frames: &[F], body: &Bytes) -> bool {
         let was_empty = self.bytes == 0;
-        let body = match body.is_empty() {
-            true => &Bytes::from_static(NO_FRAMES),
-            false => body,
+        let body = if body.is_empty() {
+            &Bytes::from_static(NO_FRAMES)
+        } else {
+            body
         };
         for frame in frames {
             self.put_frame(frame.as_ref(), true);

@@ -91,8 +91,11 @@ impl<Id: Copy> Recent<Id> {
     /// The workers' reports to forward again when a new session with `peer` begins. These are all
     /// remembered reports, except those that a worker has sent to `peer` itself.
     pub(crate) fn for_peer(&self, peer: Instance) -> Vec<(Reporter, Id)> {
-        let others = self.0.iter().filter(|(by, _)| by.at.0 != peer);
-        others.cloned().collect()
+        self.0
+            .iter()
+            .filter(|(by, _)| by.at.0 != peer)
+            .cloned()
+            .collect()
     }
 }
 
@@ -127,7 +130,9 @@ pub(crate) fn handle_reports<P: Pattern>(
         // Forward the remaining reports to the other nodes, because no client of this node has
         // their tasks or requests. Also remember the reports, to resend them if a session with a
         // peer is lost.
-        reports.iter().for_each(|it| workers.remember(by, it));
+        for report in reports.iter() {
+            workers.remember(by, report);
+        }
         send_to_all(workers, context, by, &reports);
     }
 }
@@ -140,8 +145,12 @@ pub(crate) fn send_to_all<P: Pattern>(
     by: &Reporter,
     reports: &[P::Report],
 ) {
-    let live = P::mesh(context).live().iter().copied();
-    let mut others: Vec<Instance> = live.filter(|node| *node != by.at.0).collect();
+    let mut others: Vec<Instance> = P::mesh(context)
+        .live()
+        .iter()
+        .copied()
+        .filter(|node| *node != by.at.0)
+        .collect();
     others.sort_unstable();
     for node in others {
         workers.send_reports(context, node, by, None, reports.to_vec());

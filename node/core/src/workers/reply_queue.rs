@@ -46,9 +46,10 @@ impl ReplyQueue {
     /// Queues one message for the client: `frames`, followed by the already encoded frames in
     /// `body`. Returns whether the queue was empty before.
     pub(crate) fn push(&self, frames: &[impl AsRef<[u8]>], body: &Bytes) -> bool {
-        match body.len() > COPIED_BYTES {
-            true => self.push_page(frames, &self.0.account.count(body)),
-            false => self.push_page(frames, body),
+        if body.len() > COPIED_BYTES {
+            self.push_page(frames, &self.0.account.count(body))
+        } else {
+            self.push_page(frames, body)
         }
     }
 

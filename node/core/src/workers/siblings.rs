@@ -32,7 +32,9 @@ impl Siblings {
     }
 
     pub(crate) fn all(&self) -> Vec<WorkerId> {
-        let connections = self.connections.iter();
-        connections.map(|(node, client)| (*node, *client)).collect()
+        self.connections
+            .iter()
+            .map(|(node, client)| (*node, *client))
+            .collect()
     }
 }

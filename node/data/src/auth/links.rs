@@ -139,8 +139,10 @@ fn provider() -> Arc<CryptoProvider> {
 
 fn derive(key: &KeyPair, provider: &CryptoProvider) -> Arc<CertifiedKey> {
     let secret = PrivatePkcs8KeyDer::from([PKCS8_START, &key.derive(FOR_LINKS)].concat());
-    let secret = provider.key_provider.load_private_key(secret.into());
-    let secret = secret.expect("any 32 bytes are an Ed25519 key");
+    let secret = provider
+        .key_provider
+        .load_private_key(secret.into())
+        .expect("any 32 bytes are an Ed25519 key");
     let public = secret.public_key().expect("it has a public half").to_vec();
     Arc::new(CertifiedKey::new(vec![public.into()], secret))
 }

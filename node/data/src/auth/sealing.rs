@@ -37,9 +37,10 @@ impl Sealing {
     /// between encrypted and plain, because its node may either insist on encryption or lack the
     /// key.
     pub fn seal(&mut self, guard: &Guard, to: &str, packet: Vec<u8>) -> Vec<u8> {
-        let encrypts = match guard.takes_plain_nodes() {
-            false => true,
-            true => guard.is_closed() && self.encrypts(to),
+        let encrypts = if guard.takes_plain_nodes() {
+            guard.is_closed() && self.encrypts(to)
+        } else {
+            true
         };
         if encrypts { guard.seal(packet) } else { packet }
     }

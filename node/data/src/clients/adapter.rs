@@ -178,8 +178,11 @@ impl Export {
         if self.allowed.iter().any(|it| asked.starts_with(it)) {
             return vec![asked.into()];
         }
-        let parts = self.allowed.iter().filter(|it| it.starts_with(asked));
-        parts.cloned().collect()
+        self.allowed
+            .iter()
+            .filter(|it| it.starts_with(asked))
+            .cloned()
+            .collect()
     }
 
     /// Passes the bytes for the program to `put`, in order.

@@ -51,8 +51,9 @@ async fn peek(stream: &TcpStream) -> Result<Option<Purpose>, CloseReason> {
 /// Returns `None` if the header is incomplete. An invalid header counts as `Other`, and the HTTP
 /// server refuses it.
 fn purpose_of(header: &[u8]) -> Option<Purpose> {
-    let lines = header.split_inclusive(|byte| *byte == b'\n');
-    let mut lines = lines.filter_map(|line| line.strip_suffix(b"\n").map(<[u8]>::trim_ascii_end));
+    let mut lines = header
+        .split_inclusive(|byte| *byte == b'\n')
+        .filter_map(|line| line.strip_suffix(b"\n").map(<[u8]>::trim_ascii_end));
     let words: Vec<&[u8]> = lines.next()?.split(|byte| *byte == b' ').collect();
     let purpose = match words[..] {
         [b"GET" | b"HEAD", target, _] if is_probe(target) => Purpose::Probe,

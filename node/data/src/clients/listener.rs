@@ -225,9 +225,10 @@ async fn detect(
             .ok_or(CloseReason::Tls);
     }
 
-    match sniff(&first[..count])? == Protocol::Http && serves_http {
-        true => http::await_request(stream).await.map(Some),
-        false => Ok(None),
+    if sniff(&first[..count])? == Protocol::Http && serves_http {
+        http::await_request(stream).await.map(Some)
+    } else {
+        Ok(None)
     }
 }
 
@@ -431,13 +432,13 @@ async fn answer(
 /// it.
 fn denied(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
     let sends = [(Right::Publish, TOPIC), (Right::Push, QUEUE)];
-    let mut named_rights = sends
+    sends
         .map(|(right, kind)| (right, pending.property(kind)))
-        .into_iter();
-    named_rights.find_map(|(right, name)| {
-        name.filter(|it| !rule.allows(right, it))
-            .map(|it| (right, it))
-    })
+        .into_iter()
+        .find_map(|(right, name)| {
+            name.filter(|it| !rule.allows(right, it))
+                .map(|it| (right, it))
+        })
 }
 
 /// Logs why a client was refused, once in a while for each address and reason.

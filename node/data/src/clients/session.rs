@@ -284,8 +284,11 @@ impl<'a> Session<'a> {
 
     /// Whether the client is within its budgets for published messages and requests.
     fn may_read(&self) -> bool {
-        let need = self.ahead.next_bytes().or(self.hold.need());
-        let need = need.filter(|_| self.kind == ClientKind::Publisher);
+        let need = self
+            .ahead
+            .next_bytes()
+            .or(self.hold.need())
+            .filter(|_| self.kind == ClientKind::Publisher);
         self.has_turn()
             && self.driver.ask(|core| {
                 core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))

@@ -148,8 +148,9 @@ impl DataFile {
     ) -> Result<Self, FileError> {
         create_private(path)?;
         let file = Guard::new(path, progress)?;
-        let database = builder().create_with_backend(file);
-        let database = database.map_err(redb::Error::from)?;
+        let database = builder()
+            .create_with_backend(file)
+            .map_err(redb::Error::from)?;
         Ok(Self {
             path: path.into(),
             database,
@@ -161,8 +162,9 @@ impl DataFile {
     /// Opens a database, and verifies the checksums of its pages.
     pub(super) fn open(path: &Path, progress: &Progress) -> Result<Self, FileError> {
         let guard = Guard::open(path, progress)?;
-        let database = builder().create_with_backend(guard.clone());
-        let database = database.map_err(redb::Error::from)?;
+        let database = builder()
+            .create_with_backend(guard.clone())
+            .map_err(redb::Error::from)?;
         let checked = checked_in(&table_of(&database)?)?;
         Ok(Self {
             path: path.into(),

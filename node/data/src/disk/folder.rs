@@ -383,10 +383,15 @@ impl Folder {
 
     /// The number of files that are set aside. A database and its log count as one.
     pub(super) fn set_aside_files(&self) -> usize {
-        let files = fs::read_dir(&self.path).into_iter().flatten().flatten();
-        let names = files.filter_map(|it| it.file_name().into_string().ok());
-        let set_aside = names.filter(|it| it.starts_with(DAMAGED) || it.starts_with(STALE));
-        BTreeSet::from_iter(set_aside.map(|it| it.replace(".wal", ".redb"))).len()
+        fs::read_dir(&self.path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|it| it.file_name().into_string().ok())
+            .filter(|it| it.starts_with(DAMAGED) || it.starts_with(STALE))
+            .map(|it| it.replace(".wal", ".redb"))
+            .collect::<BTreeSet<_>>()
+            .len()
     }
 }
 
@@ -423,7 +428,7 @@ fn lock(folder: &Path) -> Result<File, FolderError> {
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         let path = std::path::absolute(folder)?;
-        let new = Vec::from_iter(path.ancestors().take_while(|it| !it.is_dir()));
+        let new: Vec<_> = path.ancestors().take_while(|it| !it.is_dir()).collect();
         builder.recursive(true).create(folder)?;
         new.into_iter().try_for_each(sync_parent)?;
         let mut options = File::options();

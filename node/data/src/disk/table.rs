@@ -38,8 +38,10 @@ impl Puts {
     }
 
     fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> {
-        let rows = self.rows.iter().cloned();
-        rows.map(|[key, value]| (&self.bytes[key], &self.bytes[value]))
+        self.rows
+            .iter()
+            .cloned()
+            .map(|[key, value]| (&self.bytes[key], &self.bytes[value]))
     }
 }
 
@@ -149,7 +151,7 @@ fn size(key: &[u8], value: &[u8]) -> i64 {
 
 fn insert(table: &mut Table<'_>, puts: &Puts) -> Result<i64, Error> {
     let mut growth = puts.bytes.len() as i64;
-    let mut rows = Vec::from_iter(puts.iter());
+    let mut rows: Vec<_> = puts.iter().collect();
     rows.sort_by_key(|it| it.0);
 
     let mut rest = &rows[..];

@@ -77,8 +77,12 @@ struct Status {
 impl Status {
     /// The median time of the recent syncs. If there are too few, the missing ones count as fast.
     fn usual_sync(&self) -> Option<Duration> {
-        let recent = self.syncs.iter().filter(|it| it.0.elapsed() < COMPARED_FOR);
-        let mut times = Vec::from_iter(recent.map(|it| it.1));
+        let mut times: Vec<_> = self
+            .syncs
+            .iter()
+            .filter(|it| it.0.elapsed() < COMPARED_FOR)
+            .map(|it| it.1)
+            .collect();
         times.sort_unstable();
         times.into_iter().nth_back(COMPARED_SYNCS / 2)
     }
@@ -225,9 +229,10 @@ impl DiskThread {
     fn run(mut self) {
         loop {
             self.members.update();
-            let pause = match self.upkeep.step(&mut self.folder) {
-                true => Duration::ZERO,
-                false => LOOK_EVERY,
+            let pause = if self.upkeep.step(&mut self.folder) {
+                Duration::ZERO
+            } else {
+                LOOK_EVERY
             };
             match self.next_job(pause).map(|job| self.complete(job)) {
                 Ok(None) | Err(RecvTimeoutError::Disconnected) => break,

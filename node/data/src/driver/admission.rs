@@ -44,8 +44,10 @@ impl Driver {
         let rule = rule?;
         let clients = self.clients.borrow();
         let free = self.limits.max_connections.saturating_sub(clients.len());
-        let rules = clients.values().filter_map(|it| it.rule.as_ref());
-        let mut own = rules.filter(|it| it.name == rule.name);
+        let mut own = clients
+            .values()
+            .filter_map(|it| it.rule.as_ref())
+            .filter(|it| it.name == rule.name);
         let is_over = clients.len() >= free && own.nth(free.saturating_sub(1)).is_some();
         is_over.then_some(CloseReason::TooManyConnections)
     }

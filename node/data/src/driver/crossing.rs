@@ -93,8 +93,9 @@ impl<'a> Crossing<'a> {
         let [direction, cluster, prefixes @ ..] = &fields[..] else {
             return None;
         };
-        let mut both = [Direction::Import, Direction::Export].into_iter();
-        let direction = both.find(|it| it.name() == *direction)?;
+        let direction = [Direction::Import, Direction::Export]
+            .into_iter()
+            .find(|it| it.name() == *direction)?;
         (cluster.len() <= 64).then(|| Self::new(driver, direction, cluster, prefixes))
     }
 

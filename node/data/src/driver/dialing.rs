@@ -76,7 +76,9 @@ impl Driver {
         }
         self.read(|core| {
             let peers = dialing.links_to_wake(core);
-            peers.for_each(|peer| self.ping_now(peer));
+            for peer in peers {
+                self.ping_now(peer);
+            }
         });
     }
 

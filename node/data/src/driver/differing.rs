@@ -37,8 +37,9 @@ pub(crate) async fn report(driver: Rc<Driver>) {
             let is_same = |old: &Difference| has_same_subject(old, new) && old.values == new.values;
             reported.iter().any(is_same)
         };
-        let new = differences.iter().filter(|it| !is_reported(it));
-        new.for_each(|it| report_difference(&driver.events, it));
+        for difference in differences.iter().filter(|it| !is_reported(it)) {
+            report_difference(&driver.events, difference);
+        }
         if differences.is_empty() && !reported.is_empty() {
             let text = "the members' settings no longer differ";
             driver.events.emit(EventKind::SettingsAgree, "", text, &[]);
@@ -55,9 +56,10 @@ fn report_difference(events: &Events, difference: &Difference) {
     let setting = difference.setting.as_str();
     let prefix = difference.prefix.as_deref();
     let queue = difference.queue.as_deref();
-    let fields = [("prefix", prefix), ("queue", queue)].into_iter();
-    let fields = fields.filter_map(|(name, value)| Some((name, value?.to_string())));
-    let fields: Vec<_> = fields.collect();
+    let fields: Vec<_> = [("prefix", prefix), ("queue", queue)]
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?.to_string())))
+        .collect();
     events.emit(
         EventKind::SettingsDiffer,
         setting,

@@ -53,9 +53,10 @@ impl Driver {
     /// For how much longer the client port must be closed. Zero if it should listen.
     pub(crate) fn client_port_pause(&self) -> Time {
         let until = self.draining.machine.borrow().client_port_closed_until();
-        match self.draining.is_followed.get() {
-            true => Time::ZERO,
-            false => until.saturating_sub(self.now()),
+        if self.draining.is_followed.get() {
+            Time::ZERO
+        } else {
+            until.saturating_sub(self.now())
         }
     }
 

@@ -67,8 +67,10 @@ impl Driver {
     /// Reports up to `max` edges of this hub, or the uplink of this edge.
     pub fn edges_report(&self, max: usize) -> report::Edges {
         let (mut all, uplink) = self.read(|core| {
-            let known = core.known_edges().into_iter();
-            let all = known.map(|it| describe(&core.waits_of(&it), it));
+            let all = core
+                .known_edges()
+                .into_iter()
+                .map(|it| describe(&core.waits_of(&it), it));
             (Vec::from_iter(all), core.uplink())
         });
         let is_online = |it: &report::Edge| it.state == "online";

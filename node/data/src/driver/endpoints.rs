@@ -144,10 +144,13 @@ impl Driver {
         is_such: fn(&ClientKind) -> bool,
     ) -> Vec<(ClientId, Rc<Handle>)> {
         let clients = self.clients.borrow();
-        let those = clients.iter().filter(|(_, client)| {
-            let own = client.endpoint.as_ref();
-            own.is_some_and(|it| Rc::ptr_eq(it, endpoint)) && is_such(&client.kind)
-        });
-        those.map(|(id, it)| (*id, Rc::clone(&it.handle))).collect()
+        clients
+            .iter()
+            .filter(|(_, client)| {
+                let own = client.endpoint.as_ref();
+                own.is_some_and(|it| Rc::ptr_eq(it, endpoint)) && is_such(&client.kind)
+            })
+            .map(|(id, it)| (*id, Rc::clone(&it.handle)))
+            .collect()
     }
 }

@@ -193,9 +193,10 @@ impl<'a> Hold<'a> {
         let fits = others + self.need <= limit;
         // Only a message that has just begun is given up.
         let has_begun = self.was_held || self.bytes >= BEGUN_BYTES;
-        match fits || has_begun || self.all.waiting.get() * READ_BYTES < limit {
-            true => Ok(fits),
-            false => Err(CloseReason::IncompleteMessage),
+        if fits || has_begun || self.all.waiting.get() * READ_BYTES < limit {
+            Ok(fits)
+        } else {
+            Err(CloseReason::IncompleteMessage)
         }
     }
 
@@ -209,13 +210,15 @@ impl<'a> Hold<'a> {
     /// this twice a second.
     pub(crate) fn check(&mut self, is_read: bool) -> Result<(), CloseReason> {
         let (bytes, checks) = self.progress;
-        self.progress = match !is_read || self.bytes >= bytes + READ_BYTES {
-            true => (self.bytes, 0),
-            false => (bytes, checks.saturating_add(1)),
+        self.progress = if !is_read || self.bytes >= bytes + READ_BYTES {
+            (self.bytes, 0)
+        } else {
+            (bytes, checks.saturating_add(1))
         };
-        match self.progress.1 >= STALLED_CHECKS && self.all.waiting.get() > 0 {
-            true => Err(CloseReason::IncompleteMessage),
-            false => Ok(()),
+        if self.progress.1 >= STALLED_CHECKS && self.all.waiting.get() > 0 {
+            Err(CloseReason::IncompleteMessage)
+        } else {
+            Ok(())
         }
     }
 }

@@ -87,9 +87,10 @@ impl Driver {
 }
 
 fn log_role(old: Role, new: Role, is_deaf: bool) {
-    let what = match new.owns {
-        true => "this node owns data only because no other can",
-        false => "this node owns no data",
+    let what = if new.owns {
+        "this node owns data only because no other can"
+    } else {
+        "this node owns no data"
     };
     match new.reason {
         _ if (old.owns, old.reason) == (new.owns, new.reason) => {}

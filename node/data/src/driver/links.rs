@@ -29,8 +29,9 @@ impl Driver {
     /// The round-trip time of the last ping, by peer, on links that this node dialed.
     pub fn link_rtts(&self) -> BTreeMap<Instance, Time> {
         let links = self.links.borrow();
-        let dialed = links.iter().filter(|((_, side), _)| *side == Side::Dialed);
-        dialed
+        links
+            .iter()
+            .filter(|((_, side), _)| *side == Side::Dialed)
             .filter_map(|((peer, _), handle)| Some((*peer, handle.rtt.get()?)))
             .collect()
     }

@@ -177,8 +177,12 @@ impl Driver {
 
     fn log_peer(&self, peer: Instance, text: &str) {
         let membership = self.membership.borrow();
-        let mut members = membership.members.iter().map(|it| &it.member);
-        let node = members.find(|it| it.nonce == peer.0).map(|it| &it.name);
+        let node = membership
+            .members
+            .iter()
+            .map(|it| &it.member)
+            .find(|it| it.nonce == peer.0)
+            .map(|it| &it.name);
         tracing::warn!(node, instance = %format_args!("{:016x}", peer.0), "{text}");
     }
 
@@ -267,9 +271,10 @@ impl Driver {
 }
 
 fn log_backlog(queue: &[u8], messages: usize, needs_room: bool) {
-    let why = match needs_room {
-        true => "other queues need the room: raise tasks-budget",
-        false => "no consumer has returned in time",
+    let why = if needs_room {
+        "other queues need the room: raise tasks-budget"
+    } else {
+        "no consumer has returned in time"
     };
     let queue = text::of(queue);
     tracing::warn!(

@@ -50,9 +50,10 @@ pub(super) fn limits(config: &NodeConfig) -> core::Limits {
             queues: config.fitted(tasks.queues * queue_bytes, 4) / queue_bytes,
             unused_queues: config.fitted(usize::MAX, 16) / queue_bytes,
             all_bytes: limits.tasks_budget_bytes,
-            shared_bytes: match has_fitted_budget {
-                true => config.fitted(tasks.all_bytes, 32),
-                false => tasks.shared_bytes,
+            shared_bytes: if has_fitted_budget {
+                config.fitted(tasks.all_bytes, 32)
+            } else {
+                tasks.shared_bytes
             },
             all_dead_bytes: config.fitted(tasks.all_dead_bytes, 32),
             uncommitted_bytes: config.fitted(tasks.uncommitted_bytes, 32),
@@ -89,9 +90,10 @@ fn edges(config: &NodeConfig) -> core::EdgeSettings {
         && config.cluster != config.name;
     core::EdgeSettings {
         local: uplink.is_edge().then(|| Prefixes::of(&uplink.local)),
-        name: match is_named {
-            true => format!("{}/{}", config.cluster, config.name),
-            false => config.name.clone(),
+        name: if is_named {
+            format!("{}/{}", config.cluster, config.name)
+        } else {
+            config.name.clone()
         },
         version: env!("CARGO_PKG_VERSION").into(),
         limits: frame_limits(&config.limits),

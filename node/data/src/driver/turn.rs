@@ -79,9 +79,10 @@ impl ReadTurn {
         let woken = now.woken_clients - self.start.woken_clients;
         let bytes = now.matched_bytes - self.start.matched_bytes;
         let has_small_writes = bytes > 0 && bytes < woken * WRITE_BYTES;
-        let (most, time) = match has_small_writes {
-            true => (MOST_READS, LONGEST),
-            false => (READS, USUAL),
+        let (most, time) = if has_small_writes {
+            (MOST_READS, LONGEST)
+        } else {
+            (READS, USUAL)
         };
         self.reads < most && now.time < self.start.time + time
     }
@@ -109,7 +110,7 @@ impl Driver {
                     .router()
                     .separable_prefixes(client)
                     .take(ENDING_PREFIXES);
-                for prefix in Vec::from_iter(some.map(<[u8]>::to_vec)) {
+                for prefix in some.map(<[u8]>::to_vec).collect::<Vec<_>>() {
                     core.handle(Input::Unsubscribe(client, &prefix), now);
                 }
             });

@@ -63,9 +63,10 @@ impl Hosts {
             self.sockets = found;
         }
 
-        let patience = match self.sockets.is_empty() {
-            true => LOOKUP_TIMEOUT,
-            false => REFRESH_TIMEOUT,
+        let patience = if self.sockets.is_empty() {
+            LOOKUP_TIMEOUT
+        } else {
+            REFRESH_TIMEOUT
         };
         let lookup = self.lookup.get_or_insert_with(|| {
             let name = (host.to_owned(), port);

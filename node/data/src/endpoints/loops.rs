@@ -63,10 +63,11 @@ fn refuse_loop(
 ) -> Result<(), String> {
     let start = direction.text(cluster, "");
     let others = driver.input(|core, now| core.endpoints(now).announced(&start));
-    let mut pairs = others
+    let Some((a, b)) = others
         .iter()
-        .flat_map(|a| prefixes.iter().map(move |b| (&a[..], *b)));
-    let Some((a, b)) = pairs.find(|(a, b)| a.starts_with(b) || b.starts_with(a)) else {
+        .flat_map(|a| prefixes.iter().map(move |b| (&a[..], *b)))
+        .find(|(a, b)| a.starts_with(b) || b.starts_with(a))
+    else {
         return Ok(());
     };
     Err(format!(

@@ -210,8 +210,9 @@ fn name_of(tunnel: &EndpointState) -> &str {
 fn report(driver: &Driver, tunnel: &EndpointState, error: &str) {
     tunnel.note_error(error.into(), driver.now());
     let name = name_of(tunnel);
-    match driver.should_log("tunnel") {
-        true => tracing::warn!(name, error, "a connection through a tunnel has failed"),
-        false => tracing::debug!(name, error, "a connection through a tunnel has failed"),
+    if driver.should_log("tunnel") {
+        tracing::warn!(name, error, "a connection through a tunnel has failed")
+    } else {
+        tracing::debug!(name, error, "a connection through a tunnel has failed")
     }
 }

@@ -292,7 +292,7 @@ fn random_offset() -> usize {
 fn summarize(addresses: &[String], errors: BTreeMap<usize, String>) -> String {
     let errors = Vec::from_iter(errors);
     let texts = errors.chunk_by(|one, next| one.1 == next.1).map(|equal| {
-        let names = Vec::from_iter(equal.iter().map(|it| addresses[it.0].as_str()));
+        let names: Vec<_> = equal.iter().map(|it| addresses[it.0].as_str()).collect();
         format!("{}: {}", names.join(", "), equal[0].1)
     });
     Vec::from_iter(texts).join("; ")

@@ -16,9 +16,10 @@ pub(super) struct OwnAddress {
 
 impl OwnAddress {
     pub(super) fn new(bind: IpAddr, is_automatic: bool) -> Self {
-        let next_check = match is_automatic {
-            true => Gossip::ADDRESS_CHECK,
-            false => Duration::MAX,
+        let next_check = if is_automatic {
+            Gossip::ADDRESS_CHECK
+        } else {
+            Duration::MAX
         };
         Self { bind, next_check }
     }
@@ -41,9 +42,10 @@ impl OwnAddress {
         let is_assigned = route::is_assigned(old.ip());
         let has_moved = machine.check_address(is_assigned, &|to| route::source(self.bind, to), now);
         if has_moved {
-            let why = match is_assigned {
-                true => "other nodes cannot reach the old one",
-                false => "its host no longer has the old one",
+            let why = if is_assigned {
+                "other nodes cannot reach the old one"
+            } else {
+                "its host no longer has the old one"
             };
             let new = &machine.me().gossip;
             tracing::info!(%old, %new, "this node has a new address: {why}");

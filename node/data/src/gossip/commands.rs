@@ -213,7 +213,9 @@ impl GossipCommands {
     pub(super) fn latest_signs(&self) -> Option<BTreeMap<u64, Duration>> {
         let (at, mut ago) = lock(&self.marks.signs).take()?;
         let since = at.elapsed();
-        ago.values_mut().for_each(|ago| *ago += since);
+        for ago in ago.values_mut() {
+            *ago += since;
+        }
         Some(ago)
     }
 

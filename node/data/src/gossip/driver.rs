@@ -182,8 +182,11 @@ impl Driver {
     }
 
     fn sleep(&mut self) {
-        let until = self.machine.next_deadline().min(self.next_publish);
-        let until = until.min(self.inputs.address.deadline());
+        let until = self
+            .machine
+            .next_deadline()
+            .min(self.next_publish)
+            .min(self.inputs.address.deadline());
         let until = self.stop_at.map_or(until, |at| until.min(at));
         // Round up, or the thread would spin through the last fraction of a millisecond.
         let wait = until.saturating_sub(self.now()).as_micros().div_ceil(1000);

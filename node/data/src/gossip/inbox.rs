@@ -298,9 +298,10 @@ impl<'a> Connection<'a> {
 
     async fn take_turn(&mut self) -> Result<(), CloseReason> {
         let ready = self.pipe.ready(true).await?;
-        let read = match ready.is_readable() || ready.is_read_closed() {
-            true => self.read().await,
-            false => Ok(()),
+        let read = if ready.is_readable() || ready.is_read_closed() {
+            self.read().await
+        } else {
+            Ok(())
         };
         // Only answers to heartbeats are ever written.
         let written = self.pipe.write().map_err(CloseReason::from);

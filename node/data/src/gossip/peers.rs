@@ -171,14 +171,17 @@ impl Peers {
     /// Waits until `wake` is readable, a connection has an event, or a waiting packet can be sent.
     pub(super) fn wait(&mut self, wake: &Socket, timeout_ms: i64) -> Result<(), zmq::Error> {
         let dealers = self.peers.values().filter_map(|it| it.dealer.as_ref());
-        let mut items = Vec::from_iter(dealers.map(Dealer::events));
-        let waiting = self.peers.values().filter(|it| !it.waiting.is_empty());
-        let waiting = waiting.filter_map(|it| it.dealer.as_ref());
+        let mut items: Vec<_> = dealers.map(Dealer::events).collect();
+        let waiting = self
+            .peers
+            .values()
+            .filter(|it| !it.waiting.is_empty())
+            .filter_map(|it| it.dealer.as_ref());
         items.extend(waiting.map(|it| it.socket().as_poll_item(zmq::POLLOUT)));
         items.push(wake.as_poll_item(zmq::POLLIN));
         zmq::poll(&mut items, timeout_ms)?;
 
-        let signals = Vec::from_iter(items.iter().map(zmq::PollItem::is_readable));
+        let signals: Vec<_> = items.iter().map(zmq::PollItem::is_readable).collect();
         let dealers = self.peers.values_mut().filter_map(|it| it.dealer.as_mut());
         for (dealer, _) in dealers.zip(signals).filter(|it| it.1) {
             dealer.note_signal();
@@ -217,9 +220,10 @@ impl Peers {
             Ok(dealer) => Some(dealer),
             Err(error) => {
                 let system = io::Error::from_raw_os_error(error.to_raw());
-                match shortage::is_shortage(&system) {
-                    true => shortage::report(&self.metrics, "dial", &system),
-                    false => tracing::debug!(%to, %error, "cannot open a gossip connection"),
+                if shortage::is_shortage(&system) {
+                    shortage::report(&self.metrics, "dial", &system)
+                } else {
+                    tracing::debug!(%to, %error, "cannot open a gossip connection")
                 }
                 None
             }

@@ -70,9 +70,10 @@ impl Dealer {
         // Peers only send commands back.
         socket.set_rcvhwm(QUEUE)?;
         socket.set_maxmsgsize(MAX_MESSAGE_IN)?;
-        socket.set_heartbeat_ivl(match others < MANY_CONNECTIONS {
-            true => HEARTBEAT_MS,
-            false => RARE_HEARTBEAT_MS,
+        socket.set_heartbeat_ivl(if others < MANY_CONNECTIONS {
+            HEARTBEAT_MS
+        } else {
+            RARE_HEARTBEAT_MS
         })?;
         socket.set_heartbeat_timeout(HEARTBEAT_TIMEOUT_MS)?;
 

@@ -141,8 +141,10 @@ impl View {
             |it: &&Member| it.state == State::Dead && it.supports_any((OLDEST, PROTOCOL));
         let (dead, left): (Vec<&Member>, Vec<&Member>) = gone.into_iter().partition(may_return);
         let instances = |members: Vec<&Member>| {
-            let nonces = members.into_iter().map(|member| Instance(member.nonce));
-            nonces.collect()
+            members
+                .into_iter()
+                .map(|member| Instance(member.nonce))
+                .collect()
         };
         Topology {
             record: self
@@ -159,22 +161,31 @@ impl View {
 
     /// The dead processes that no node has marked as replaced.
     pub fn unreplaced(&self) -> impl Iterator<Item = Instance> {
-        let members = self.membership.members.iter().map(|known| &known.member);
-        let dead = members.filter(|it| it.state == State::Dead && !it.is_replaced());
-        dead.map(|it| Instance(it.nonce))
+        self.membership
+            .members
+            .iter()
+            .map(|known| &known.member)
+            .filter(|it| it.state == State::Dead && !it.is_replaced())
+            .map(|it| Instance(it.nonce))
     }
 
     /// Names of members by the nonce of their process.
     pub fn names(&self) -> HashMap<u64, &str> {
-        let members = self.membership.members.iter().map(|known| &known.member);
-        members
+        self.membership
+            .members
+            .iter()
+            .map(|known| &known.member)
             .map(|member| (member.nonce, member.name.as_str()))
             .collect()
     }
 
     /// A member by its id.
     pub fn member(&self, id: [u8; 16]) -> Option<&Member> {
-        let members = self.membership.members.iter().map(|known| &known.member);
-        members.into_iter().find(|member| member.id.0 == id)
+        self.membership
+            .members
+            .iter()
+            .map(|known| &known.member)
+            .into_iter()
+            .find(|member| member.id.0 == id)
     }
 }

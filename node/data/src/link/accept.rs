@@ -176,9 +176,9 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
     let mut first = [0];
     stream.peek(&mut first).await?;
     if first == [TLS_HANDSHAKE] {
-        let tls = guard.link_tls();
-        let tls =
-            tls.ok_or_else(|| HandshakeError::from(GreetingError::Mechanism("TLS".into())))?;
+        let tls = guard
+            .link_tls()
+            .ok_or_else(|| HandshakeError::from(GreetingError::Mechanism("TLS".into())))?;
         let secured = tls.accept(stream).await.map_err(LinkError::of_tls)?;
         let key = Some(secured.key);
         guard.note_use(key.as_ref());

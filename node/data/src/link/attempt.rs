@@ -99,9 +99,10 @@ async fn open<'a>(
     signal: &Signal,
 ) -> Result<(Link<'a>, Rc<Handle>), LinkError> {
     let is_direct = attempt.route() == Route::Direct;
-    let addresses = match is_direct {
-        true => peer.addresses().await?,
-        false => Vec::new(),
+    let addresses = if is_direct {
+        peer.addresses().await?
+    } else {
+        Vec::new()
     };
     let start = Instant::now();
     let stream = within(
@@ -138,8 +139,10 @@ async fn open<'a>(
 /// How long an attempt may take to reach its peer. A self-test crosses the line to its relay in
 /// both legs, so it gets extra round trips, and does not fail on a slow line.
 fn reach_timeout(driver: &Driver, attempt: Attempt) -> Duration {
-    let relay = attempt.route().relay();
-    let relay = relay.filter(|_| attempt.peer() == driver.me.instance);
+    let relay = attempt
+        .route()
+        .relay()
+        .filter(|_| attempt.peer() == driver.me.instance);
     let rtt = relay.and_then(|it| driver.link_rtts().remove(&it));
     CONNECT_TIMEOUT + rtt.unwrap_or_default() * SELF_TEST_ROUND_TRIPS
 }
@@ -268,12 +271,13 @@ impl Drop for Down<'_> {
     fn drop(&mut self) {
         self.driver.forget_link(self.peer, Side::Dialed);
         self.driver.handle(Input::LinkDown(self.peer));
-        let otherwise = match self
+        let otherwise = if self
             .driver
             .read_dialing(|it| it.target(self.peer).is_some())
         {
-            true => "this node has closed it",
-            false => "the peer has left or is dead",
+            "this node has closed it"
+        } else {
+            "the peer has left or is dead"
         };
         let why = self.why.take().unwrap_or_else(|| otherwise.into());
         let Target { name, address, .. } = self.target;

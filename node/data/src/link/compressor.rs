@@ -96,9 +96,10 @@ impl Compressor {
             self.packer.run(bytes >= WORTHWHILE_BYTES, Packer::pack);
         }
 
-        match self.queue_packed(driver, pipe, now) {
-            true => Filled::Piece,
-            false => Filled::Nothing,
+        if self.queue_packed(driver, pipe, now) {
+            Filled::Piece
+        } else {
+            Filled::Nothing
         }
     }
 

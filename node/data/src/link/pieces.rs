@@ -129,9 +129,12 @@ mod tests {
         let Some(block) = block_of(packed, &span) else {
             return packed.into();
         };
-        let all = unpacker.unpack(block, &mut Arena::default(), WIDEST);
-        let all = all.unwrap().into_iter();
-        all.flat_map(|it| it.chunk.to_vec()).collect()
+        unpacker
+            .unpack(block, &mut Arena::default(), WIDEST)
+            .unwrap()
+            .into_iter()
+            .flat_map(|it| it.chunk.to_vec())
+            .collect()
     }
 
     #[test]

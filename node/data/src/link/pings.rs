@@ -54,12 +54,13 @@ impl Pings {
         let sum = |of: fn(&Packets) -> u32| self.recent.iter().map(of).map(u64::from).sum::<u64>();
         let resent = sum(|it| it.resent);
         let in_bulk = sum(|it| it.resent * u32::from(it.has_backlog && it.sent >= BULK_PACKETS));
-        self.losses = match resent * TOLERATED > sum(|it| it.sent) {
-            true => Losses {
+        self.losses = if resent * TOLERATED > sum(|it| it.sent) {
+            Losses {
                 seconds: self.recent.iter().filter(|it| it.resent > 0).count() as u32,
                 is_congested: 2 * in_bulk > resent,
-            },
-            false => Losses::default(),
+            }
+        } else {
+            Losses::default()
         };
     }
 

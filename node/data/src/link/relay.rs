@@ -74,10 +74,12 @@ pub(super) fn destination(driver: &Driver, request: &Pending) -> Result<SocketAd
         return Err("the relay has too many connections");
     }
 
-    let target = request.property(TARGET).and_then(|it| it.try_into().ok());
-    let target = target.map(|it| Instance(u64::from_le_bytes(it)));
-    let target = target.filter(|it| driver.read_dialing(|all| all.relays_to(*it, driver.now())));
-    let target = target.ok_or(NO_LINK)?;
+    let target = request
+        .property(TARGET)
+        .and_then(|it| it.try_into().ok())
+        .map(|it| Instance(u64::from_le_bytes(it)))
+        .filter(|it| driver.read_dialing(|all| all.relays_to(*it, driver.now())))
+        .ok_or(NO_LINK)?;
 
     let mut address = driver.access(target).ok_or(NO_LINK)?.address;
     let port = request.property(PORT).unwrap_or_default();

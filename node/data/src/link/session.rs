@@ -288,9 +288,10 @@ impl<'a> Link<'a> {
             self.unreplied = 0;
             self.replied_at = Instant::now();
         }
-        let taken = match side == Side::Dialed && !self.is_awake() {
-            true => self.wake_for_message(peer),
-            false => self.take(peer, side),
+        let taken = if side == Side::Dialed && !self.is_awake() {
+            self.wake_for_message(peer)
+        } else {
+            self.take(peer, side)
         };
         if let Some(rest) = self.rest.as_mut().filter(|_| taken.is_any) {
             rest.keep_awake();
@@ -344,9 +345,10 @@ impl<'a> Link<'a> {
             }
 
             if self.pipe.is_drained() {
-                match turn.is_long(self.driver) {
-                    true => tokio::task::yield_now().await,
-                    false => after_woken_tasks().await,
+                if turn.is_long(self.driver) {
+                    tokio::task::yield_now().await
+                } else {
+                    after_woken_tasks().await
                 }
                 return Ok(());
             }

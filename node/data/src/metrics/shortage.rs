@@ -27,12 +27,11 @@ pub(crate) fn report(metrics: &Metrics, wanted_for: &'static str, error: &io::Er
         return;
     }
     *logged = Some(Instant::now());
-    let remedy = match is_shortage(error) {
-        true => {
-            "raise the limit of open files: `ulimit -n`, LimitNOFILE= of systemd, `--ulimit \
+    let remedy = if is_shortage(error) {
+        "raise the limit of open files: `ulimit -n`, LimitNOFILE= of systemd, `--ulimit \
              nofile=` of Docker"
-        }
-        false => "see what the error says about this host",
+    } else {
+        "see what the error says about this host"
     };
     tracing::warn!(%error, wanted_for, remedy, "no new connections: the node keeps trying");
 }

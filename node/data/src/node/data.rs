@@ -159,7 +159,9 @@ async fn run(
     let writer = folder.map(|it| Writer::start(it, settings.view.clone(), handles.metrics.clone()));
     let storage = writer.transpose()?.map(Storage::new);
     let driver = Rc::new(Driver::new(&settings.config, handles, storage));
-    rows.into_iter().for_each(|rows| driver.open_disk(rows));
+    if let Some(rows) = rows {
+        driver.open_disk(rows);
+    }
     spawn_local(driver::store(Rc::clone(&driver)));
 
     let address = settings.clients.local_addr()?;

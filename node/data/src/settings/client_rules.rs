@@ -38,11 +38,14 @@ impl Security {
     /// All rules, with each prefix rule replaced by one copy for each of its clients. The result
     /// has the rules for single clients, and any rule for all other clients.
     pub fn expanded_rules(&self) -> Vec<ClientRule> {
-        let named = self.named_by_prefix().into_iter();
-        let mut copies = Vec::from_iter(named.map(|(index, name)| {
-            let copy = for_client(&self.rules[index], name);
-            (index, copy)
-        }));
+        let mut copies: Vec<_> = self
+            .named_by_prefix()
+            .into_iter()
+            .map(|(index, name)| {
+                let copy = for_client(&self.rules[index], name);
+                (index, copy)
+            })
+            .collect();
         let single = self.rules.iter().cloned().enumerate();
         copies.extend(single.filter(|it| client_prefix(&it.1).is_none()));
         // Keep the order of the settings. If several rules list the same prefix, its topics and
@@ -54,17 +57,23 @@ impl Security {
     /// The clients that have no rule of their own but match a prefix rule. Each pair has the index
     /// of the rule with the longest matching prefix, and the client's name.
     fn named_by_prefix(&self) -> BTreeSet<(usize, &str)> {
-        let own = BTreeSet::from_iter(self.rules.iter().map(|it| &it.name));
-        let rules = self.rules.iter().enumerate();
-        let mut prefixes =
-            Vec::from_iter(rules.filter_map(|it| Some((it.0, client_prefix(it.1)?))));
+        let own: BTreeSet<_> = self.rules.iter().map(|it| &it.name).collect();
+        let mut prefixes: Vec<_> = self
+            .rules
+            .iter()
+            .enumerate()
+            .filter_map(|it| Some((it.0, client_prefix(it.1)?)))
+            .collect();
         prefixes.sort_by_key(|it| Reverse(it.1.len()));
-        let names = self.clients.iter().flat_map(|it| it.values());
-        let matching = names.filter(|it| !own.contains(it)).filter_map(|name| {
-            let (index, _) = prefixes.iter().find(|it| name.starts_with(it.1))?;
-            Some((*index, name.as_str()))
-        });
-        matching.collect()
+        self.clients
+            .iter()
+            .flat_map(|it| it.values())
+            .filter(|it| !own.contains(it))
+            .filter_map(|name| {
+                let (index, _) = prefixes.iter().find(|it| name.starts_with(it.1))?;
+                Some((*index, name.as_str()))
+            })
+            .collect()
     }
 
     pub(super) fn check_prefix_rules(&self) -> Result<(), ConfigError> {
@@ -111,8 +120,10 @@ fn widened(mut rule: ClientRule) -> ClientRule {
 }
 
 fn prefixes(rule: &ClientRule) -> impl Iterator<Item = &String> {
-    let lists = Right::ALL.into_iter().filter_map(|it| rule.prefixes(it));
-    lists.flatten()
+    Right::ALL
+        .into_iter()
+        .filter_map(|it| rule.prefixes(it))
+        .flatten()
 }
 
 fn misuse(prefix: &str) -> Option<String> {
@@ -141,8 +152,10 @@ fn for_client(rule: &ClientRule, name: &str) -> ClientRule {
         return ClientRule::nothing(name);
     }
     let [publish, subscribe, request, serve, push, work] = Right::ALL.map(|right| {
-        let prefixes = rule.prefixes(right)?.iter();
-        let replaced = prefixes.map(|it| it.replace(NAME_PLACEHOLDER, name));
+        let replaced = rule
+            .prefixes(right)?
+            .iter()
+            .map(|it| it.replace(NAME_PLACEHOLDER, name));
         Some(replaced.collect())
     });
     ClientRule {

@@ -75,12 +75,13 @@ impl NodeConfig {
         if keys.is_empty() || clients.is_none() && rules.iter().any(|it| it.name == ANY_CLIENT) {
             return Vec::new();
         }
-        let known = BTreeSet::from_iter(clients.iter().flat_map(BTreeMap::values));
-        let named = rules
+        let known: BTreeSet<_> = clients.iter().flat_map(BTreeMap::values).collect();
+        rules
             .iter()
-            .filter(|it| it.name != ANY_CLIENT && client_prefix(it).is_none());
-        let unused = named.filter(|it| !known.contains(&it.name) && !self.is_endpoint_rule(it));
-        unused.map(|it| it.name.clone()).collect()
+            .filter(|it| it.name != ANY_CLIENT && client_prefix(it).is_none())
+            .filter(|it| !known.contains(&it.name) && !self.is_endpoint_rule(it))
+            .map(|it| it.name.clone())
+            .collect()
     }
 }
 
@@ -173,9 +174,10 @@ mod tests {
     fn a_subscription_is_narrowed_to_what_is_allowed() {
         let rule = rule(&["STOCK.", "STOCK.A", "FX.", "$zmesh."]);
         let narrowed = |asked: &str| {
-            let narrowed = rule.narrowed(asked.as_bytes()).into_iter();
-            let narrowed = narrowed.map(|it| String::from_utf8(it).unwrap());
-            narrowed.collect::<Vec<_>>()
+            rule.narrowed(asked.as_bytes())
+                .into_iter()
+                .map(|it| String::from_utf8(it).unwrap())
+                .collect::<Vec<_>>()
         };
         assert_eq!(narrowed("STOCK.AAPL"), ["STOCK.AAPL"]);
         assert_eq!(narrowed("STO"), ["STOCK."]);

@@ -167,8 +167,10 @@ impl CloseReason {
             Self::Mismatch,
             Self::BadMessage,
         ];
-        let refused = EVERYWHERE.into_iter().filter(|it| !it.is_ordinary());
-        refused.chain(own)
+        EVERYWHERE
+            .into_iter()
+            .filter(|it| !it.is_ordinary())
+            .chain(own)
     }
 
     /// Every reason on the gossip port.

@@ -135,8 +135,11 @@ impl Local {
                 (Ready::READ_CLOSED, reads && inbound.is_ended),
                 (Ready::WRITABLE, interest.is_writable() && state.has_room()),
             ];
-            let ready = states.into_iter().filter(|it| it.1).map(|it| it.0);
-            ready.reduce(|all, it| all | it)
+            states
+                .into_iter()
+                .filter(|it| it.1)
+                .map(|it| it.0)
+                .reduce(|all, it| all | it)
         };
         self.shared.wait(&self.shared.session, look).await
     }
@@ -301,9 +304,9 @@ impl Reader {
             let look = |state: &mut State| match &state.outbound {
                 outbound if outbound.bytes > 0 => Some(Ok(())),
                 // A half-close without a reason can only come from a stopping node.
-                outbound => {
-                    (outbound.is_ended).then(|| Err(state.reason.unwrap_or(CloseReason::Leaving)))
-                }
+                outbound => outbound
+                    .is_ended
+                    .then(|| Err(state.reason.unwrap_or(CloseReason::Leaving))),
             };
             self.shared.wait(&self.shared.reader, look).await?;
         }
@@ -316,9 +319,10 @@ impl Reader {
             let whole = frame.filter(|it| it.header + it.length as usize <= self.chunk.len());
             let Some(frame) = whole else {
                 let next = self.next_chunk()?;
-                self.chunk = match self.chunk.is_empty() {
-                    true => next,
-                    false => [&self.chunk[..], &next].concat().into(),
+                self.chunk = if self.chunk.is_empty() {
+                    next
+                } else {
+                    [&self.chunk[..], &next].concat().into()
                 };
                 continue;
             };

@@ -240,8 +240,11 @@ impl Pipe {
 
     pub(crate) fn incomplete(&self) -> Partial {
         let kept = self.intake.kept();
-        let sealed = self.encrypted.as_ref().map(|it| it.incomplete());
-        let sealed = sealed.unwrap_or_default();
+        let sealed = self
+            .encrypted
+            .as_ref()
+            .map(|it| it.incomplete())
+            .unwrap_or_default();
         Partial {
             bytes: kept + sealed.bytes,
             need: self.intake.need().max(kept + sealed.need),
@@ -306,8 +309,10 @@ impl Pipe {
             // A local connection has already copied or charged the slices in `adopt`.
             return;
         }
-        let short = self.out.iter_mut().filter(|it| it.len() < SHORT_BYTES);
-        short.for_each(|it| *it = Bytes::copy_from_slice(it));
+        self.out
+            .iter_mut()
+            .filter(|it| it.len() < SHORT_BYTES)
+            .for_each(|it| *it = Bytes::copy_from_slice(it));
     }
 
     /// Bytes that are queued and not written.

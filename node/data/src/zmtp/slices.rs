@@ -13,8 +13,11 @@ const JOINED_BYTES: usize = 2 << 10;
 
 /// Joins the short slices at the end of the queue, if there are at least half of [`WRITE_SLICES`].
 pub(super) fn join_short(slices: &mut VecDeque<Bytes>) {
-    let lengths = slices.iter().rev().map(Bytes::len);
-    let short = lengths.take_while(|it| *it <= JOINED_BYTES);
+    let short = slices
+        .iter()
+        .rev()
+        .map(Bytes::len)
+        .take_while(|it| *it <= JOINED_BYTES);
     let count = short.clone().count();
     if count >= WRITE_SLICES / 2 {
         let mut joined = Vec::with_capacity(short.sum());

@@ -121,9 +121,10 @@ impl Records {
             self.outgoing_plain = write_front(out, |slices| writer.write_vectored(slices))?;
         }
         self.connection.write_tls(socket)?;
-        match self.is_writing() {
-            true => Ok(0),
-            false => Ok(std::mem::take(&mut self.outgoing_plain)),
+        if self.is_writing() {
+            Ok(0)
+        } else {
+            Ok(std::mem::take(&mut self.outgoing_plain))
         }
     }
 }

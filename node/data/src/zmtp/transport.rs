@@ -104,7 +104,9 @@ impl Transport {
     pub(super) fn end(&self) {
         match self {
             // If this fails, the connection is broken, and the next read reports that.
-            Self::Socket(stream) => drop(stream.socket().shutdown(Shutdown::Write)),
+            Self::Socket(stream) => {
+                let _ = stream.socket().shutdown(Shutdown::Write);
+            }
             Self::Local(local) => local.end(),
             Self::WebSocket(bridge) => bridge.end(),
         }

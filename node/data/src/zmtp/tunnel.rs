@@ -238,9 +238,10 @@ impl Tunnel {
         }
 
         loop {
-            let to = match self.is_raw {
-                true => &mut self.frames,
-                false => &mut self.to_local,
+            let to = if self.is_raw {
+                &mut self.frames
+            } else {
+                &mut self.to_local
             };
             to.reserve(64 << 10);
             let read = |incoming: &mut BytesMut| remote.try_read_buf(incoming);

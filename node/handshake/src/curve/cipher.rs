@@ -137,7 +137,9 @@ impl Cipher {
         put(out);
 
         let (place, content) = out[tag..].split_at_mut(TAG_BYTES);
-        let tag = (self.key).encrypt_detached(&counted(self.sends, count), content);
+        let tag = self
+            .key
+            .encrypt_detached(&counted(self.sends, count), content);
         place.copy_from_slice(&tag);
         tag
     }

@@ -23,8 +23,12 @@ pub(super) struct Absent {
 
 impl Absent {
     pub(super) fn judge(view: &View, core: &Core) -> Self {
-        let members = view.membership.members.iter().map(|it| &it.member);
-        let members = members.filter(|it| it.state == State::Dead || is_unreachable(it));
+        let members = view
+            .membership
+            .members
+            .iter()
+            .map(|it| &it.member)
+            .filter(|it| it.state == State::Dead || is_unreachable(it));
         let mut absent = Self::default();
         let mut is_doubted = false;
         for member in members {

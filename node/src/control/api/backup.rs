@@ -120,14 +120,20 @@ pub(super) async fn plan_here(State(shared): Asked, Query(query): Query<PlanQuer
 
 async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::BackupNode>, Stopping> {
     let view = Arc::clone(&shared.view.borrow());
-    let members = view.membership.members.iter().map(|it| &it.member);
-    let live = members.filter(|it| it.is_live() && !is_unreachable(it));
+    let live = view
+        .membership
+        .members
+        .iter()
+        .map(|it| &it.member)
+        .filter(|it| it.is_live() && !is_unreachable(it));
     let is_steady = live
         .clone()
         .all(|it| it.in_view() || it.standby().is_some() && !it.leaving);
     // The incarnation is included, because it changes if a member was declared dead in the
     // meantime.
-    let mut live = Vec::from_iter(live.map(|it| (it.nonce, it.incarnation, it.in_view())));
+    let mut live: Vec<_> = live
+        .map(|it| (it.nonce, it.incarnation, it.in_view()))
+        .collect();
     live.sort_unstable();
 
     let ask = move |driver: &Driver| {
@@ -217,8 +223,9 @@ pub(super) async fn restore(
     let mut body = body;
     while start.elapsed() < TIMEOUT {
         let others = shared.others();
-        let others = others.iter();
-        let others = others.map(|it| it.transfer(Method::POST, &path, body.clone()));
+        let others = others
+            .iter()
+            .map(|it| it.transfer(Method::POST, &path, body.clone()));
         let (own, others) = tokio::join!(add(&shared, part.clone(), query.again), join_all(others));
         let mut round = Restored::default();
         let mut queues = BTreeSet::new();

@@ -101,8 +101,11 @@ pub(in crate::control) fn longest_lag(driver: &Driver) -> Time {
     let clients = driver.clients.borrow();
     let now = driver.now();
     let stats = |id: &ClientId| driver.read(|core| core.router().client_stats(*id));
-    let lags = clients.keys().filter_map(|id| lag(&stats(id)?, now));
-    lags.max().unwrap_or_default()
+    clients
+        .keys()
+        .filter_map(|id| lag(&stats(id)?, now))
+        .max()
+        .unwrap_or_default()
 }
 
 /// Subscribers that are stuck or far behind, or whose queue is full or has recently dropped
@@ -155,7 +158,7 @@ struct Names {
 impl Names {
     fn of<'a>(mut all: impl Iterator<Item = &'a [u8]>) -> Self {
         let shown = |it: &[u8]| text::of(&it[..text::boundary(it, NAME_BYTES)]);
-        let mut listed = Vec::from_iter(all.by_ref().take(NAMES_LISTED).map(shown));
+        let mut listed: Vec<_> = all.by_ref().take(NAMES_LISTED).map(shown).collect();
         listed.sort();
         let has_more = all.next().is_some();
         Self { listed, has_more }

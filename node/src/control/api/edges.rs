@@ -142,8 +142,11 @@ pub(in crate::control) fn copy_metrics(metrics: &Metrics, report: &Edges, member
 }
 
 fn copy_waits(metrics: &Metrics, report: &Edges) {
-    let own = report.uplink.iter().flat_map(|it| &it.waiting);
-    let all = own.chain(report.edges.iter().flat_map(|it| &it.waiting));
+    let all = report
+        .uplink
+        .iter()
+        .flat_map(|it| &it.waiting)
+        .chain(report.edges.iter().flat_map(|it| &it.waiting));
     let kinds = Reason::NAMES.map(|it| ["hub", it]).into_iter();
     for labels in kinds.chain([["edge", Reason::Line.name()]]) {
         let such = all.clone().filter(|it| [&*it.to, &*it.reason] == labels);

@@ -84,8 +84,12 @@ impl Shared {
     /// The other living members, sorted by name.
     pub(super) fn living_others(&self) -> Vec<Other> {
         let view = Arc::clone(&self.view.borrow());
-        let members = view.membership.members.iter().map(|it| (it, &it.member));
-        let others = members.filter(|(_, member)| member.is_live() && member.id != self.id);
+        let others = view
+            .membership
+            .members
+            .iter()
+            .map(|it| (it, &it.member))
+            .filter(|(_, member)| member.is_live() && member.id != self.id);
         let token = self.guard.borrow().http_tokens().into_iter().next();
         let known = token.zip(self.guard.borrow().to_nodes());
         let mut others: Vec<Other> = others
@@ -129,8 +133,10 @@ pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
 
     let mut answers = asked.join_all().await;
     answers.sort_by_key(|(index, _, _)| *index);
-    let answers = answers.into_iter();
-    answers.map(|(_, name, answer)| (name, answer)).collect()
+    answers
+        .into_iter()
+        .map(|(_, name, answer)| (name, answer))
+        .collect()
 }
 
 async fn ask_for<T: DeserializeOwned>(

@@ -106,8 +106,10 @@ async fn here(shared: &Shared, topic: String) -> Option<Here> {
     let asked = shared.data.ask(move |driver| {
         let found = driver.input(|core, now| (core.explain(&topic, now), now));
         let clients = driver.clients.borrow();
-        let peers = found.0.clients.iter();
-        let peers: Vec<String> = peers
+        let peers: Vec<String> = found
+            .0
+            .clients
+            .iter()
             .filter_map(|id| clients.get(id).map(|client| client.peer.to_string()))
             .collect();
         let followers = driver.read(|core| core.services().followers_of(&topic));

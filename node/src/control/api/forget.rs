@@ -80,8 +80,11 @@ pub(super) async fn forget(State(shared): Asked, Query(query): Query<NameQuery>)
     let others = ask_all::<bool>(shared.others(), Method::POST, path);
     let (own, mut all) = tokio::join!(forget_at(&shared, &name), others);
     all.push((shared.name.clone(), Ok(own?)));
-    let silent = all.into_iter().filter(|it| it.1 != Ok(true));
-    let silent = silent.map(|it| it.0).collect();
+    let silent = all
+        .into_iter()
+        .filter(|it| it.1 != Ok(true))
+        .map(|it| it.0)
+        .collect();
     Ok(Json(report::Forgotten { name, silent }).into_response())
 }
 
@@ -102,9 +105,10 @@ async fn knowledge_at(shared: &Shared, name: &str) -> Result<Knowledge, Stopping
             let member = members.clone().find(|it| it.name == name);
             let mut gone = core.absences().disks().clone();
             for it in members {
-                match it.state == zmesh_gossip::State::Dead {
-                    true => gone.insert(it.name.clone()),
-                    false => it.is_live() && gone.remove(&it.name),
+                if it.state == zmesh_gossip::State::Dead {
+                    gone.insert(it.name.clone())
+                } else {
+                    it.is_live() && gone.remove(&it.name)
                 };
             }
 
@@ -140,8 +144,10 @@ async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
 
     let is_unlisted = || {
         let view = shared.view.borrow();
-        let mut members = view.membership.members.iter();
-        members.all(|it| it.member.name != name)
+        view.membership
+            .members
+            .iter()
+            .all(|it| it.member.name != name)
     };
     confirm(shared, is_unlisted).await
 }
@@ -176,7 +182,12 @@ impl Knowledge {
             let text = format!("{name} is not dead: to remove a running node, use `zmesh drain`");
             (StatusCode::CONFLICT, text)
         } else if !self.is_known {
-            let gone = Vec::from_iter(self.gone.iter().take(MAX_LISTED).map(String::as_str));
+            let gone: Vec<_> = self
+                .gone
+                .iter()
+                .take(MAX_LISTED)
+                .map(String::as_str)
+                .collect();
             let text = match gone.join(", ") {
                 gone if gone.is_empty() => "no member has this name, and none is dead".into(),
                 gone => format!("no member has this name. These are dead: {gone}"),

@@ -131,11 +131,14 @@ impl Snapshot {
 
 fn slow_peers(driver: &Driver, peers: &[PeerStats]) -> Vec<Instance> {
     let rtts = driver.link_rtts();
-    let slow = peers.iter().filter(|peer| {
-        let is_far = rtts.get(&peer.instance) >= Some(&SLOW_ROUND_TRIP);
-        peer.up && (is_far || peer.pending_bytes >= SLOW_PENDING_BYTES)
-    });
-    slow.map(|it| it.instance).collect()
+    peers
+        .iter()
+        .filter(|peer| {
+            let is_far = rtts.get(&peer.instance) >= Some(&SLOW_ROUND_TRIP);
+            peer.up && (is_far || peer.pending_bytes >= SLOW_PENDING_BYTES)
+        })
+        .map(|it| it.instance)
+        .collect()
 }
 
 pub(in crate::control) async fn overview(State(shared): Asked) -> Answer {
@@ -159,8 +162,10 @@ pub(in crate::control) async fn own_overview(shared: &Shared) -> Option<report::
     let snapshot = shared.data.ask(Snapshot::at).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
-    let down = snapshot.peers.iter().filter(|peer| !peer.up);
-    let mut links_down: Vec<String> = down
+    let mut links_down: Vec<String> = snapshot
+        .peers
+        .iter()
+        .filter(|peer| !peer.up)
         .filter_map(|peer| names.get(&peer.instance.0).map(|name| (*name).into()))
         .collect();
     links_down.sort_unstable();

@@ -71,7 +71,7 @@ pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: N
 
     let response = next.run(request).await;
     let (_, after) = shared.data.ask(ask).await.ok_or(Stopping)?;
-    let missing = BTreeSet::from_iter(before.into_iter().chain(after));
+    let missing: BTreeSet<_> = before.into_iter().chain(after).collect();
     if missing.is_empty() || response.status() != StatusCode::OK {
         return Ok(response);
     }

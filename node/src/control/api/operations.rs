@@ -124,8 +124,11 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         let (own, mut all) = tokio::join!(own, others);
         all.push((shared.name.clone(), Ok(own.ok_or(Stopping)?)));
 
-        let mut results = all.iter().filter_map(|it| it.1.as_ref().ok());
-        let owner = results.find(|it| it.is_owner).and_then(|it| it.owner);
+        let owner = all
+            .iter()
+            .filter_map(|it| it.1.as_ref().ok())
+            .find(|it| it.is_owner)
+            .and_then(|it| it.owner);
         let mut open = Vec::new();
         let mut exists = false;
         for (name, result) in all {

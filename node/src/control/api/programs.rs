@@ -18,8 +18,10 @@ const MOST_NAMED: usize = 10;
 /// Appends the program name of the client concerned, or else its address, to each finding's text.
 pub(super) async fn name_programs(shared: &Shared, findings: &mut [Finding]) {
     let mut asked = JoinSet::new();
-    let all = findings.iter().enumerate();
-    let caused = all.filter_map(|(index, it)| Some((index, it.client.clone()?)));
+    let caused = findings
+        .iter()
+        .enumerate()
+        .filter_map(|(index, it)| Some((index, it.client.clone()?)));
     for (index, (node, id)) in caused.take(MOST_NAMED) {
         if node == shared.name {
             let data = shared.data.clone();
@@ -38,9 +40,10 @@ pub(super) async fn name_programs(shared: &Shared, findings: &mut [Finding]) {
         if let Some(Connection { program, peer, .. }) = connection {
             let name = program.map_or(peer, |it| it.to_string());
             let finding = &mut findings[index];
-            finding.text += &match finding.name == REQUEST_STUCK.name {
-                true => format!("; the caller is {name}"),
-                false => format!("; that worker is {name}"),
+            finding.text += &if finding.name == REQUEST_STUCK.name {
+                format!("; the caller is {name}")
+            } else {
+                format!("; that worker is {name}")
             };
         }
     }

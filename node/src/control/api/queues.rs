@@ -122,9 +122,11 @@ pub(in crate::control) fn describe(
         outstanding: has as u32,
     };
 
-    let workers = Vec::from_iter(queue.workers.iter().map(worker));
-    let broken = queue.workers.iter();
-    let broken = broken.filter(|it| queue.broken.contains(&(it.0, it.1)));
+    let workers: Vec<_> = queue.workers.iter().map(worker).collect();
+    let broken = queue
+        .workers
+        .iter()
+        .filter(|it| queue.broken.contains(&(it.0, it.1)));
     let uncopied = queue.unreplicated_since;
     let oldest = queue.oldest;
     let failing = queue.failing.as_ref();
@@ -175,8 +177,11 @@ fn describe_job(
     workers: &[report::Worker],
     names: &HashMap<u64, &str>,
 ) -> report::LongestJob {
-    let mut all = queue.workers.iter().zip(workers);
-    let worker = all.find(|(it, _)| (it.0, it.1) == job.worker);
+    let worker = queue
+        .workers
+        .iter()
+        .zip(workers)
+        .find(|(it, _)| (it.0, it.1) == job.worker);
     let (node, client) = job.worker;
     let stopping = || report::Worker {
         node: name_in(names, node),

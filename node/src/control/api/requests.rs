@@ -51,7 +51,9 @@ pub(super) async fn request(State(shared): Asked, Query(query): Query<IdQuery>) 
     for (name, answer) in others {
         match answer {
             Ok(answer) => all.steps.extend(answer.steps),
-            Err(error) => drop(all.errors.insert(name, error)),
+            Err(error) => {
+                all.errors.insert(name, error);
+            }
         }
     }
     all.steps.sort_by_key(|step| step.at_us);
@@ -79,8 +81,9 @@ async fn here(shared: &Shared, id: RequestId) -> Option<report::RequestTrace> {
         let known = names.get(&instance.0).map(|name| (*name).to_string());
         known.unwrap_or_else(|| format!("{:016x}", instance.0))
     };
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH);
-    let clock = clock.unwrap_or_default();
+    let clock = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     let at = |then: Time| clock.saturating_sub(now.saturating_sub(then)).as_micros() as u64;
     let steps = steps.into_iter().map(|(then, id, step)| {
         let (what, node) = match step {

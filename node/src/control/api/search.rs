@@ -220,7 +220,11 @@ impl PageQuery {
             Some("node") => all.sort_by(|a, b| a.node().cmp(b.node())),
             Some(name) => {
                 let Some((_, value)) = T::COLUMNS.iter().find(|it| it.0 == name) else {
-                    let names = Vec::from_iter(T::COLUMNS.iter().map(|it| it.0)).join(", ");
+                    let names = T::COLUMNS
+                        .iter()
+                        .map(|it| it.0)
+                        .collect::<Vec<_>>()
+                        .join(", ");
                     let text = format!("sort must be one of name, node, {names}\n");
                     return (StatusCode::BAD_REQUEST, text).into_response();
                 };
@@ -234,11 +238,15 @@ impl PageQuery {
 
         let sum = |it: &Column<T>| (it.0, all.iter().map(it.1).fold(0.0, |a, b| a + b));
         let limit = self.limit.unwrap_or(PAGE_ITEMS).min(MAX_PAGE_ITEMS);
-        let items = Vec::from_iter(all.iter().skip(self.offset).take(limit));
+        let items: Vec<_> = all.iter().skip(self.offset).take(limit).collect();
         let page = Page {
             total: all.len(),
             sums: T::COLUMNS.iter().map(sum).collect(),
-            findings: Vec::from_iter(items.iter().flat_map(|it| findings_of(it)).copied()),
+            findings: items
+                .iter()
+                .flat_map(|it| findings_of(it))
+                .copied()
+                .collect(),
             items,
             silent,
         };
@@ -349,8 +357,9 @@ impl Listed for Client {
 
     fn texts(&self) -> impl Iterator<Item = &str> {
         let it = &self.connection;
-        let names = [&it.client, &it.name, &it.endpoint].into_iter().flatten();
-        names
+        [&it.client, &it.name, &it.endpoint]
+            .into_iter()
+            .flatten()
             .chain(
                 [&it.prefixes, &it.work_queues, &it.services]
                     .into_iter()

@@ -83,8 +83,9 @@ pub(super) fn describe(
     owner: &str,
     names: &HashMap<u64, &str>,
 ) -> report::Service {
-    let workers = service.workers.into_iter();
-    let workers: Vec<report::Worker> = workers
+    let workers: Vec<report::Worker> = service
+        .workers
+        .into_iter()
         .map(|worker| report::Worker {
             node: name_in(names, worker.node),
             id: worker.client.0.into(),
@@ -116,9 +117,11 @@ pub(super) fn describe_asked(asked: &AskedStats, view: &View) -> report::Asked {
 
 /// Failed requests by error code, without codes that did not occur.
 pub(super) fn by_code(failed: &[u64; Code::ALL.len()]) -> BTreeMap<String, u64> {
-    let all = Code::ALL.into_iter();
-    let counts = all.map(|(name, code)| (name.to_string(), failed[code as usize]));
-    counts.filter(|(_, count)| *count > 0).collect()
+    Code::ALL
+        .into_iter()
+        .map(|(name, code)| (name.to_string(), failed[code as usize]))
+        .filter(|(_, count)| *count > 0)
+        .collect()
 }
 
 pub(in crate::control) fn name_in(names: &HashMap<u64, &str>, node: Instance) -> String {

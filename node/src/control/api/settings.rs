@@ -58,9 +58,10 @@ pub(super) async fn effective(
     let is_group = !query.service && name.starts_with(GROUP);
     let (edition, mut settings) = {
         let rules = shared.rules.lock().unwrap_or_else(PoisonError::into_inner);
-        match query.service {
-            true => (rules.edition, rules.of_service(&name)),
-            false => (rules.edition, rules.of_queue(name)),
+        if query.service {
+            (rules.edition, rules.of_service(&name))
+        } else {
+            (rules.edition, rules.of_queue(name))
         }
     };
     if is_group && !query.here {

@@ -71,14 +71,18 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
     for (name, answer) in ask_all::<Hops>(shared.others(), Method::GET, path).await {
         match answer {
             Ok(answer) => hops.extend(answer.hops),
-            Err(error) => drop(errors.insert(name, error)),
+            Err(error) => {
+                errors.insert(name, error);
+            }
         }
     }
 
     hops.sort_by_key(|hop| hop.at_us);
     let time_of = |what: &str| {
-        let mut own = hops.iter().filter(|hop| hop.node == shared.name);
-        own.find(|hop| hop.what == what).map(|hop| hop.at_us)
+        hops.iter()
+            .filter(|hop| hop.node == shared.name)
+            .find(|hop| hop.what == what)
+            .map(|hop| hop.at_us)
     };
     let done_us = time_of("taken")
         .zip(time_of("done"))

@@ -131,10 +131,14 @@ pub(super) async fn delete_values(
         Err(refusal) => return Ok(refusal.into_response()),
     };
 
-    let topics = Vec::from_iter(listed.topics().iter().map(|(name, messages)| DeletedTopic {
-        name: name.to_vec(),
-        has_one_frame: messages.last().is_some_and(|it| split(it).count() == 1),
-    }));
+    let topics: Vec<_> = listed
+        .topics()
+        .iter()
+        .map(|(name, messages)| DeletedTopic {
+            name: name.to_vec(),
+            has_one_frame: messages.last().is_some_and(|it| split(it).count() == 1),
+        })
+        .collect();
     let next = listed.next();
     drop(listed);
 
@@ -171,9 +175,10 @@ async fn read(
     query: &ValueQuery,
 ) -> Result<Result<(Page, Vec<String>), (StatusCode, String)>, Stopping> {
     let prefix = text::bytes(query.prefix());
-    let has_values = match query.deleting {
-        true => Core::may_store,
-        false => Core::may_keep,
+    let has_values = if query.deleting {
+        Core::may_store
+    } else {
+        Core::may_keep
     };
     let may_keep = move |driver: &Driver| driver.input(|core, _| has_values(core, &prefix));
     if !shared.data.ask(may_keep).await.ok_or(Stopping)? {
@@ -240,20 +245,23 @@ async fn here(
     bytes: usize,
 ) -> Result<(Page, PartitionSet), Stopping> {
     let prefix = text::bytes(query.prefix());
-    let after = query.after.as_deref();
-    let after = after.map(text::bytes);
+    let after = query.after.as_deref().map(text::bytes);
     let limit = query.limit();
-    let read = match query.deleting {
-        true => Core::read_undeleted,
-        false => Core::read_values,
+    let read = if query.deleting {
+        Core::read_undeleted
+    } else {
+        Core::read_values
     };
     let wants_ages = query.ages;
     let ask = move |driver: &Driver| {
         driver.input(|core, now| {
             let read = read(core, &prefix, after.as_deref(), limit, now);
-            let topics = read.0.iter().filter(|_| wants_ages).map(|it| &it.0);
-            let ages = topics.filter_map(|it| Some((text::of(it), core.values().age(it, now)?)));
-            let ages = ages
+            let ages = read
+                .0
+                .iter()
+                .filter(|_| wants_ages)
+                .map(|it| &it.0)
+                .filter_map(|it| Some((text::of(it), core.values().age(it, now)?)))
                 .map(|(topic, age)| (topic, age.as_secs_f64()))
                 .collect();
             (read, ages, core.values().readable())

@@ -98,7 +98,7 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
 /// The peers with the worst links, followed by those with the busiest links. `None` stands for all
 /// peers.
 fn choose<'a>(links: &[Link<'a>]) -> Option<BTreeSet<&'a str>> {
-    let peers = BTreeSet::from_iter(links.iter().map(|it| it.name));
+    let peers: BTreeSet<_> = links.iter().map(|it| it.name).collect();
     if peers.len() < ALL_SHOWN_UP_TO {
         return None;
     }
@@ -126,11 +126,14 @@ mod tests {
 
     #[test]
     fn above_50_members_only_the_worst_and_busiest_links_are_chosen() {
-        let names = Vec::from_iter((10..60).map(|it| it.to_string()));
-        let mut links = Vec::from_iter(names.iter().map(|name| Link {
-            name,
-            ..Link::default()
-        }));
+        let names: Vec<_> = (10..60).map(|it| it.to_string()).collect();
+        let mut links: Vec<_> = names
+            .iter()
+            .map(|name| Link {
+                name,
+                ..Link::default()
+            })
+            .collect();
         assert_eq!(choose(&links[..49]), None);
 
         links[49].is_down = true;

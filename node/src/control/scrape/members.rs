@@ -29,8 +29,11 @@ pub(super) fn copy_view(metrics: &Metrics, view: &View, shared: &Shared) {
     }
 
     for state in ["alive", "suspect", "dead", "left"] {
-        let members = view.membership.members.iter();
-        let those = members.filter(|it| state_name(it.member.state) == state);
+        let those = view
+            .membership
+            .members
+            .iter()
+            .filter(|it| state_name(it.member.state) == state);
         metrics.set(&catalogue::MEMBERS, &[state], those.count() as f64);
     }
 }

@@ -35,9 +35,10 @@ pub(in crate::control) async fn allow(
 
     let listed = Listed(origin.to_str().unwrap_or_default().into());
     request.extensions_mut().insert(listed);
-    let mut response = match request.method() == Method::OPTIONS {
-        true => preflight(&request),
-        false => next.run(request).await,
+    let mut response = if request.method() == Method::OPTIONS {
+        preflight(&request)
+    } else {
+        next.run(request).await
     };
     let headers = response.headers_mut();
     // The page must not make the browser prompt for that password either.
@@ -54,8 +55,9 @@ pub(in crate::control) async fn allow(
 fn preflight(request: &Request) -> Response {
     let asked = request
         .headers()
-        .get(header::ACCESS_CONTROL_REQUEST_HEADERS);
-    let asked = asked.and_then(|it| it.to_str().ok()).unwrap_or_default();
+        .get(header::ACCESS_CONTROL_REQUEST_HEADERS)
+        .and_then(|it| it.to_str().ok())
+        .unwrap_or_default();
     let mut names = vec!["Authorization", "Content-Type", "Idempotency-Key"];
     names.extend(asked.split(',').map(str::trim));
     names.retain(|it| !it.is_empty() && !it.eq_ignore_ascii_case(FORWARDED_HOST));

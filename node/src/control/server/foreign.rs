@@ -176,9 +176,10 @@ fn is_browser(headers: &HeaderMap) -> bool {
 fn check_host<'a>(address: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(), Foreign> {
     let host = host_of(address);
     let is_address = host.parse::<IpAddr>().is_ok();
-    match is_address || is_same(host, "localhost") || names.any(|name| is_same(host, name)) {
-        true => Ok(()),
-        false => Err(Foreign::Host(host.into())),
+    if is_address || is_same(host, "localhost") || names.any(|name| is_same(host, name)) {
+        Ok(())
+    } else {
+        Err(Foreign::Host(host.into()))
     }
 }
 

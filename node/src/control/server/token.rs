@@ -51,7 +51,9 @@ pub(in crate::control) async fn require_password(
     let peer = connection.map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.peer.ip());
     if is_for_messages(&request) || is_token && reads_values {
         match guard.grant(&credential, peer) {
-            Ok(grant) => drop(request.extensions_mut().insert(grant)),
+            Ok(grant) => {
+                request.extensions_mut().insert(grant);
+            }
             Err(why) => return unauthorized(&shared, peer, &credential, &why).await,
         }
         request.extensions_mut().insert(credential);
@@ -71,9 +73,10 @@ pub(in crate::control) async fn require_password(
         return next.run(request).await;
     }
 
-    let why = match is_token {
-        true => "a token opens only the routes for messages, and reads values",
-        false => NEEDS_PASSWORD,
+    let why = if is_token {
+        "a token opens only the routes for messages, and reads values"
+    } else {
+        NEEDS_PASSWORD
     };
     unauthorized(&shared, peer, &credential, why).await
 }

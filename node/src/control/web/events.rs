@@ -194,9 +194,10 @@ pub(super) fn refuse(
     let wants_events = headers
         .get(header::ACCEPT)
         .is_some_and(|it| it == HEADERS[0].1);
-    match failure.0.is_server_error() && wants_events {
-        true => Ok((HEADERS, format!("{fields}{START}{event}")).into_response()),
-        false => Err(failure),
+    if failure.0.is_server_error() && wants_events {
+        Ok((HEADERS, format!("{fields}{START}{event}")).into_response())
+    } else {
+        Err(failure)
     }
 }
 

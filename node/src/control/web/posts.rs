@@ -95,9 +95,10 @@ pub(in crate::control) async fn push(
 
     let (ack, _) = exchange(&shared, &caller, command, request).await?;
     let id = ack.first().filter(|it| !it.is_empty());
-    let answer = match is_tracked {
-        true => json!({"pushed": true, "id": id.map(|it| text::of(it))}),
-        false => json!({"pushed": true}),
+    let answer = if is_tracked {
+        json!({"pushed": true, "id": id.map(|it| text::of(it))})
+    } else {
+        json!({"pushed": true})
     };
     Ok(Json(answer).into_response())
 }

@@ -55,8 +55,7 @@ pub(in crate::control) async fn upgrade(
     let Some((key, upgrade)) = key.zip(parts.extensions.remove::<OnUpgrade>()) else {
         return Err(Failure::bad_request("this is no WebSocket of version 13"));
     };
-    let mut protocols = PROTOCOLS.into_iter();
-    let Some((protocol, mechanism)) = protocols.find(|it| offers(headers, it.0)) else {
+    let Some((protocol, mechanism)) = PROTOCOLS.into_iter().find(|it| offers(headers, it.0)) else {
         let text = "ask for the subprotocol ZWS2.0, ZWS2.0/NULL or ZWS2.0/PLAIN";
         return Err(Failure::bad_request(text));
     };
@@ -80,9 +79,11 @@ pub(super) fn accept_key(headers: &HeaderMap) -> Option<String> {
 
 /// Whether a request offers this subprotocol.
 pub(super) fn offers(headers: &HeaderMap, protocol: &str) -> bool {
-    let lines = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
-    let mut offered = lines.flat_map(|it| it.to_str().unwrap_or_default().split(','));
-    offered.any(|it| it.trim() == protocol)
+    headers
+        .get_all(header::SEC_WEBSOCKET_PROTOCOL)
+        .iter()
+        .flat_map(|it| it.to_str().unwrap_or_default().split(','))
+        .any(|it| it.trim() == protocol)
 }
 
 /// The response that opens a WebSocket.
@@ -107,8 +108,10 @@ fn socket_of(uri: &Uri) -> WebSocketType {
         Some([role, &name[..]].concat())
     };
     let username = named("service", b"serve:").or_else(|| named("queue", b"work:"));
-    let name = types.into_iter().find(|it| it.eq_ignore_ascii_case(path));
-    let name = name.filter(|it| username.is_some() || !matches!(*it, "REP" | "PULL"));
+    let name = types
+        .into_iter()
+        .find(|it| it.eq_ignore_ascii_case(path))
+        .filter(|it| username.is_some() || !matches!(*it, "REP" | "PULL"));
     WebSocketType {
         name: name.unwrap_or_default().into(),
         username,
@@ -141,12 +144,14 @@ async fn open(
     named: WebSocketType,
 ) -> Result<Session, Refusal> {
     let socket = tokio::time::timeout(HEADER_TIMEOUT, receive_socket(zws, named)).await;
-    let socket = socket.unwrap_or(Err(CloseReason::HandshakeTimeout));
-    let socket = socket.map_err(|reason| {
-        shared.metrics.connection_closed(reason);
-        let text = "begin with the routing id (one byte 0 for none), or with READY or HELLO".into();
-        Refusal { reason, text }
-    })?;
+    let socket = socket
+        .unwrap_or(Err(CloseReason::HandshakeTimeout))
+        .map_err(|reason| {
+            shared.metrics.connection_closed(reason);
+            let text =
+                "begin with the routing id (one byte 0 for none), or with READY or HELLO".into();
+            Refusal { reason, text }
+        })?;
     let session = caller.open(shared, WebProtocol::WebSocket, socket).await?;
     if zws.mechanism != Mechanism::None {
         let ready = greeting::ready(session.admitted.counterpart, Some(shared.web.limits));

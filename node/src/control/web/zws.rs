@@ -77,9 +77,10 @@ impl Zws {
 
     /// Receives a command or a routing id of the handshake.
     pub(super) async fn receive(&mut self, is_command: bool) -> Result<Bytes, CloseReason> {
-        let (flags, limit) = match is_command {
-            true => (COMMAND, MAX_READY_BYTES),
-            false => (LAST, 256),
+        let (flags, limit) = if is_command {
+            (COMMAND, MAX_READY_BYTES)
+        } else {
+            (LAST, 256)
         };
         let mut whole = Vec::new();
         while whole.len() <= limit {
@@ -187,7 +188,9 @@ impl Receiver {
         loop {
             match (self.incoming.next().await?, session) {
                 (Piece::Data { bytes, left }, _) => return Ok((bytes, left)),
-                (Piece::Ping(data), _) => drop(self.pings.send_replace(data)),
+                (Piece::Ping(data), _) => {
+                    self.pings.send_replace(data);
+                }
                 (Piece::Pong(context), Some(writer)) => {
                     let mut command = Vec::new();
                     put_command(&mut command, "PONG", &context);

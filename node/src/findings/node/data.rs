@@ -27,7 +27,10 @@ const ABSENT: &str = "absent members";
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let overview = facts.overview;
-    let mut found = Vec::from_iter(absences(facts).into_iter().chain(values(overview)));
+    let mut found: Vec<_> = absences(facts)
+        .into_iter()
+        .chain(values(overview))
+        .collect();
     found.extend(without_replica(facts));
     found.extend(moving(facts));
     found.extend(history(facts));
@@ -172,16 +175,27 @@ fn absences(facts: Facts) -> Option<Finding> {
     } = facts.overview;
 
     let is_running = |name: &&String| {
-        let mut alive = facts.members.iter().filter(|it| it.state == "alive");
-        alive.any(|it| it.name == **name && it.standby.as_deref() != Some("unreachable"))
+        facts
+            .members
+            .iter()
+            .filter(|it| it.state == "alive")
+            .any(|it| it.name == **name && it.standby.as_deref() != Some("unreachable"))
     };
     let lost = absent_disks.iter().chain(&facts.local.emptied);
-    let lost = Vec::from_iter(BTreeSet::from_iter(lost.filter(is_running)));
-    let awaited = Vec::from_iter(missing.iter().filter(|it| !lost.contains(it)));
-    let away = Vec::from_iter(absent_disks.iter().filter(|it| !lost.contains(it)));
+    let lost = Vec::from_iter(lost.filter(is_running).collect::<BTreeSet<_>>());
+    let awaited: Vec<_> = missing.iter().filter(|it| !lost.contains(it)).collect();
+    let away: Vec<_> = absent_disks
+        .iter()
+        .filter(|it| !lost.contains(it))
+        .collect();
     // These members are not running again under the same name; their replacements may have other
     // names.
-    let ended = Vec::from_iter(facts.local.emptied.iter().filter(|it| !lost.contains(it)));
+    let ended: Vec<_> = facts
+        .local
+        .emptied
+        .iter()
+        .filter(|it| !lost.contains(it))
+        .collect();
     let says = |names: &[&String], before: &str, after: &str| {
         (!names.is_empty()).then(|| format!("{before}{}{after}", some_of(names)))
     };
@@ -197,7 +211,11 @@ fn absences(facts: Facts) -> Option<Finding> {
             .filter(|_| awaited.is_empty()),
     ];
 
-    let text = Vec::from_iter(texts.into_iter().flatten()).join(", and ");
+    let text = texts
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(", and ");
     // A node that has met nobody cannot know whether its mesh has data. `node_alone` covers that
     // case.
     let awaits_seeds =

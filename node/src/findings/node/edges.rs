@@ -10,8 +10,12 @@ use crate::report::current::{EdgeWait, Member};
 /// A name for the edge on which its nodes agree, even while it is offline or split, or a node is
 /// dead.
 pub(crate) fn edge_name(members: &[Member]) -> &str {
-    let members = members.iter().filter(|it| it.state != "left");
-    members.map(|it| &*it.name).min().unwrap_or_default()
+    members
+        .iter()
+        .filter(|it| it.state != "left")
+        .map(|it| &*it.name)
+        .min()
+        .unwrap_or_default()
 }
 
 /// A single finding counts all absent edges, because there can be thousands. An edge that `mute`
@@ -19,14 +23,16 @@ pub(crate) fn edge_name(members: &[Member]) -> &str {
 fn away(facts: Facts) -> Vec<Finding> {
     let mutes = Mute::all(&facts.local.configured.mutes);
     let mutes = mutes.filter(|it| it.kind.name == EDGE_AWAY.name);
-    let muted = BTreeSet::from_iter(mutes.filter_map(|it| it.subject));
+    let muted: BTreeSet<_> = mutes.filter_map(|it| it.subject).collect();
     let limit = facts.edges.warn_after_seconds;
     let named = (facts.edges.edges.iter())
         .filter(|it| it.state != "online" && it.last_contact_seconds >= limit)
         .filter(|it| muted.contains(it.name.as_str()));
 
     let text = |whom: &str| format!("no contact with {whom} for {}", duration(limit));
-    let mut found = Vec::from_iter(named.map(|it| EDGE_AWAY.found(&it.name, text(&it.name))));
+    let mut found: Vec<_> = named
+        .map(|it| EDGE_AWAY.found(&it.name, text(&it.name)))
+        .collect();
     if let others @ 1.. = facts.edges.away.saturating_sub(found.len() as u64) {
         found.push(EDGE_AWAY.found("away", text(&counted(others, "edge"))));
     }

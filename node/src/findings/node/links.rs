@@ -18,17 +18,25 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let mut found = lossy(name, links);
     // Report an unreachable member once, instead of each link from or to it.
     let is_unreachable = |name: &str| {
-        let mut members = facts.members.iter();
-        members.any(|it| it.name == name && it.standby.as_deref() == Some("unreachable"))
+        facts
+            .members
+            .iter()
+            .any(|it| it.name == name && it.standby.as_deref() == Some("unreachable"))
     };
-    let down = Vec::from_iter(overview.links_down.iter().filter(|it| !is_unreachable(it)));
+    let down: Vec<_> = overview
+        .links_down
+        .iter()
+        .filter(|it| !is_unreachable(it))
+        .collect();
     if !down.is_empty() && !is_unreachable(name) {
         let peers = some_of(&down);
         found.push(LINK_DOWN.found(name, format!("link from {name} to {peers} is down")));
     }
 
     let relayed = overview.links_relayed.iter();
-    let relayed = Vec::from_iter(relayed.map(|(to, by)| format!("to {to} is relayed by {by}")));
+    let relayed: Vec<_> = relayed
+        .map(|(to, by)| format!("to {to} is relayed by {by}"))
+        .collect();
     if !relayed.is_empty() {
         let text = format!(
             "link from {name} {}",
@@ -80,7 +88,11 @@ mod tests {
                 ..Signal::default()
             });
             let found = lossy("me", &Vec::from_iter(links));
-            Vec::from_iter(found.into_iter().map(|it| it.subject)).join(" ")
+            found
+                .into_iter()
+                .map(|it| it.subject)
+                .collect::<Vec<_>>()
+                .join(" ")
         };
         assert_eq!(blamed(&[4, 4]), "");
         assert_eq!(blamed(&[9]), "p0");

@@ -12,7 +12,7 @@ const SUPPORTED_MEMBERS: usize = 250;
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
-    let mut found = Vec::from_iter(facts.members.iter().filter_map(of_member));
+    let mut found: Vec<_> = facts.members.iter().filter_map(of_member).collect();
     let is_listed = |name: &String| facts.members.iter().any(|it| it.name == *name);
     let unreturned = facts.local.unreturned.iter().filter(|it| !is_listed(it));
     found.extend(unreturned.map(|it| dead(it, "has not returned since the mesh restarted")));
@@ -38,11 +38,15 @@ fn awaited(facts: Facts) -> Vec<Finding> {
         return Vec::new();
     }
     let name = facts.name();
-    let found = facts.local.overdue_news.iter().map(|peer| {
-        let text = format!("{name} delivers no tasks until {peer} has said which are finished");
-        DELIVERIES_WAIT.found(peer, text)
-    });
-    found.collect()
+    facts
+        .local
+        .overdue_news
+        .iter()
+        .map(|peer| {
+            let text = format!("{name} delivers no tasks until {peer} has said which are finished");
+            DELIVERIES_WAIT.found(peer, text)
+        })
+        .collect()
 }
 
 fn of_member(member: &Member) -> Option<Finding> {
@@ -74,14 +78,15 @@ fn alone(facts: Facts) -> Option<Finding> {
         let parsed = address.parse::<SocketAddr>();
         address.starts_with("localhost:") || parsed.is_ok_and(|it| it.ip().is_loopback())
     };
-    let remedy = match is_local(&node.gossip) && !node.silent_seeds.iter().all(is_local) {
-        true => format!("{name} listens only on its own host: start it with --bind 0.0.0.0"),
-        false => format!(
+    let remedy = if is_local(&node.gossip) && !node.silent_seeds.iter().all(is_local) {
+        format!("{name} listens only on its own host: start it with --bind 0.0.0.0")
+    } else {
+        format!(
             "a --seed is the gossip address of a running node, by default its client port + 1. \
              That node must reach {}, and have the same --key and --cluster: check its --bind, \
              firewalls, port mappings and --advertise. The log of {name} may name the cause",
             node.gossip
-        ),
+        )
     };
 
     let seeds = some_of(&node.silent_seeds);

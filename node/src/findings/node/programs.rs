@@ -16,7 +16,11 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let overview = facts.overview;
     let local = facts.local;
-    let mut found = Vec::from_iter(local.refusals.iter().filter_map(|it| refused(overview, it)));
+    let mut found: Vec<_> = local
+        .refusals
+        .iter()
+        .filter_map(|it| refused(overview, it))
+        .collect();
     if overview.at_max_connections {
         found.push(MAX_CONNECTIONS.found(name, format!("{name} refuses new clients")));
     }
@@ -124,10 +128,14 @@ fn duplicate(node: &str, refusals: &[Refusal]) -> Option<Finding> {
 fn slow(overview: &Overview) -> Option<Finding> {
     let worst = overview.slow.first()?;
     let name = &overview.node.name;
-    let stuck = worst.stuck_for_seconds.map(duration);
-    let stuck = stuck.map(|it| format!(", nothing read for {it}"));
-    let late = worst.late_by_seconds().map(duration);
-    let late = late.map(|it| format!(", {it} behind"));
+    let stuck = worst
+        .stuck_for_seconds
+        .map(duration)
+        .map(|it| format!(", nothing read for {it}"));
+    let late = worst
+        .late_by_seconds()
+        .map(duration)
+        .map(|it| format!(", {it} behind"));
     let program = worst.program.as_ref().map(|it| format!("{it} at "));
     let text = format!(
         "{} at {name}, first {}{} ({} queued, {} dropped{})",

@@ -103,9 +103,10 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
         let tasks = tasks(queue.ready, "waits", "wait");
         let text = format!("{tasks} in {name}, which has no workers");
         let finding = QUEUE_WITHOUT_WORKERS.found(name, text);
-        match name.starts_with("$group.") {
-            true => finding.advise(START_CONSUMER),
-            false => finding,
+        if name.starts_with("$group.") {
+            finding.advise(START_CONSUMER)
+        } else {
+            finding
         }
     } else {
         let seconds = queue.oldest_seconds.filter(|_| queue.behind)?;
@@ -152,8 +153,10 @@ fn stuck(queue: &Queue) -> Option<Finding> {
 
     // These states explain why the message makes no progress.
     let is_explained = queue.paused || queue.outage_for_seconds.is_some();
-    let blocked = queue.blocked_topic.as_ref();
-    let blocked = blocked.filter(|it| it.overdue && !is_explained)?;
+    let blocked = queue
+        .blocked_topic
+        .as_ref()
+        .filter(|it| it.overdue && !is_explained)?;
     let BlockedTopic { id, topic, .. } = blocked;
     let time = duration(blocked.seconds);
     let mut text = format!("topic {topic} of {name} has waited for {time} behind message {id}");
@@ -167,8 +170,10 @@ fn failing_task(queue: &Queue) -> Option<Finding> {
     // These states have findings of their own.
     let is_explained =
         queue.paused || queue.outage_for_seconds.is_some() || queue.failing_for_seconds.is_some();
-    let task = queue.failing_task.as_ref();
-    let task = task.filter(|it| it.overdue && !is_explained)?;
+    let task = queue
+        .failing_task
+        .as_ref()
+        .filter(|it| it.overdue && !is_explained)?;
     let name = &queue.name;
     let id = &task.id;
     let time = duration(task.seconds);

@@ -17,8 +17,12 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     // The same rules have different effects in two editions, so differing editions explain
     // differences between queue rules.
     let is_explained = |it: &&Difference| editions.is_some() && it.queue.is_some();
-    let differences = facts.differences.iter().filter(|it| !is_explained(it));
-    let mut found = Vec::from_iter(differences.map(differing));
+    let mut found: Vec<_> = facts
+        .differences
+        .iter()
+        .filter(|it| !is_explained(it))
+        .map(differing)
+        .collect();
     found.extend(editions);
 
     let incomplete = facts.local.configured.incomplete_rules.iter();
@@ -54,21 +58,22 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
 
 fn differing_editions(facts: Facts) -> Option<Finding> {
     let side = |(edition, names): (&u8, &Vec<String>)| format!("{edition} at {}", some_of(names));
-    let sides = Vec::from_iter(facts.local.editions.iter().rev().map(side));
+    let sides: Vec<_> = facts.local.editions.iter().rev().map(side).collect();
     let text = format!("edition differs: {}", sides.join("; "));
     (sides.len() > 1).then(|| EDITIONS_DIFFER.found("edition", text))
 }
 
 fn without_key(facts: Facts, rule: &str) -> Finding {
-    let (missing, step) = match facts.local.configured.has_clients_folder {
-        true => (
+    let (missing, step) = if facts.local.configured.has_clients_folder {
+        (
             format!("no file {rule}.key in its folder of clients"),
             "add that file, or correct the name, and reload".into(),
-        ),
-        false => (
+        )
+    } else {
+        (
             "no setting `clients`".into(),
             format!("set `clients` to a folder with {rule}.key and the keys of all other programs"),
-        ),
+        )
     };
     let node = facts.name();
     let text = format!("the [[client]] rule {rule} restricts no key, because {node} has {missing}");

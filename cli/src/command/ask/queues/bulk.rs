@@ -53,8 +53,9 @@ pub(super) fn retry(
     let of_failed = [&query[..], &[("failed", "true")]].concat();
 
     // These come first. A revived dead letter could fail again, and would be retried twice.
-    let failed = also_failed.then(|| repeat(node, http::post, path, &of_failed));
-    let failed = failed.transpose()?;
+    let failed = also_failed
+        .then(|| repeat(node, http::post, path, &of_failed))
+        .transpose()?;
     let mut changed = repeat(node, http::post, path, &query)?;
 
     let letters = thousands(changed.tasks);
@@ -153,9 +154,10 @@ impl Changed {
         let mut json: serde_json::Value = http::read(args.target.node(), &self.body)?;
         json["tasks"] = self.tasks.into();
         json["silent"] = self.silent.clone().into();
-        output::print(&match args.json {
-            true => json.to_string(),
-            false => text.into(),
+        output::print(&if args.json {
+            json.to_string()
+        } else {
+            text.into()
         })?;
 
         if absent.is_empty() && !self.silent.is_empty() {

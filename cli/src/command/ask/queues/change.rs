@@ -35,15 +35,16 @@ pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Out
     let count = |it: &Queue| it.ready + it.delayed + u64::from(is_whole) * (it.given + it.dead);
     let count = report.queues.iter().map(count).sum();
     let shown = printable(name);
-    let (path, question) = match is_whole {
-        true => (
+    let (path, question) = if is_whole {
+        (
             "queues",
             format!("Delete {shown} with {}?", counted(count, "task")),
-        ),
-        false => (
+        )
+    } else {
+        (
             "tasks",
             format!("Remove {} of {shown}?", counted(count, "waiting task")),
-        ),
+        )
     };
     if !args.confirm.ask(&question)? {
         return Ok(Outcome::Negative);
@@ -104,9 +105,10 @@ pub(super) fn cancel(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> 
 
     let text = format!("{} {state}", printable(id));
     output::print(if args.ask.json { &body } else { &text })?;
-    Ok(match in_time {
-        true => Outcome::Done,
-        false => Outcome::Negative,
+    Ok(if in_time {
+        Outcome::Done
+    } else {
+        Outcome::Negative
     })
 }
 

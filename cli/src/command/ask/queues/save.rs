@@ -67,20 +67,22 @@ pub(super) fn one(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> {
     let is_whole = letter.frame_bytes.iter().sum::<usize>() == data.len();
     ensure!(is_whole, "{node} has sent only a part: try again");
     let mut output = Output::stdout();
-    match args.raw {
-        true => output.raw(&[data])?,
-        false => output.line(&as_json(&letter, &data))?,
+    if args.raw {
+        output.raw(&[data])?
+    } else {
+        output.line(&as_json(&letter, &data))?
     }
     output.flush()?;
     Ok(Outcome::Done)
 }
 
 fn as_json(letter: &DeadTaskPart, mut data: &[u8]) -> String {
-    let frames = letter
+    let payload: Vec<_> = letter
         .frame_bytes
         .iter()
-        .filter_map(|it| data.split_off(..*it));
-    let payload = Vec::from_iter(frames.map(Frame::of));
+        .filter_map(|it| data.split_off(..*it))
+        .map(Frame::of)
+        .collect();
     let DeadTaskPart {
         id,
         attempts,

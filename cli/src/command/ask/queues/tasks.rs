@@ -27,9 +27,10 @@ pub(super) fn waiting_table(report: &WaitingTasks) -> String {
         ]);
     }
 
-    let text = match report.tasks.is_empty() {
-        true => "no waiting tasks".into(),
-        false => with_age_for_people(table),
+    let text = if report.tasks.is_empty() {
+        "no waiting tasks".into()
+    } else {
+        with_age_for_people(table)
     };
     text + &missing(&report.silent, "tasks")
 }
@@ -85,9 +86,10 @@ pub(super) fn running_table(report: &RunningTasks) -> String {
         ]);
     }
 
-    let text = match report.tasks.is_empty() {
-        true => "no tasks in flight".into(),
-        false => table.to_string(),
+    let text = if report.tasks.is_empty() {
+        "no tasks in flight".into()
+    } else {
+        table.to_string()
     };
     text + &missing(&report.silent, "tasks")
 }
@@ -109,7 +111,7 @@ fn last_failure(reason: &str) -> String {
 }
 
 fn preview(frames: &[String], is_cut: bool, bytes: u64) -> String {
-    let mut parts = Vec::from_iter(frames.iter().map(|it| printable(it)));
+    let mut parts: Vec<_> = frames.iter().map(|it| printable(it)).collect();
     parts.extend(is_cut.then(|| format!("(cut from {} bytes)", thousands(bytes))));
     parts.join("  ")
 }

@@ -30,8 +30,9 @@ impl Place {
 
     /// A new service whose owner is here.
     pub(super) fn service(self, ends: [SocketAddr; 2]) -> Result<String> {
-        let found = services(ends, 100 * TRIES).find(|it| it.0 == self);
-        let found = found.context("the members of the mesh have changed: measure again")?;
+        let found = services(ends, 100 * TRIES)
+            .find(|it| it.0 == self)
+            .context("the members of the mesh have changed: measure again")?;
         Ok(found.1)
     }
 

@@ -141,8 +141,9 @@ impl Results {
 
     /// The series with this place of the owner, and those without an owner.
     fn with(&self, place: Option<Place>) -> impl Iterator<Item = &Series> {
-        let all = self.series.iter();
-        all.filter(move |it| it.place.is_none() || it.place == place)
+        self.series
+            .iter()
+            .filter(move |it| it.place.is_none() || it.place == place)
     }
 
     /// The ratios of the rates and of the p50, if both paths were measured.

@@ -146,11 +146,12 @@ impl Edge {
         let shared = Prefixes::from_iter([prefix.clone()]).and(self.rules.hub().keeping());
         let has_evicted = context.base.values().stats().evicted > 0;
         let is_mirrored = |it: &Bytes| !has_evicted && self.keeper.keeps(it, &self.sessions);
-        let is_here = match self.rules.knows_hub() {
-            true => shared
+        let is_here = if self.rules.knows_hub() {
+            shared
                 .iter()
-                .all(|it| self.rules.local().covers(it) || is_mirrored(it)),
-            false => self.rules.local().covers(&prefix),
+                .all(|it| self.rules.local().covers(it) || is_mirrored(it))
+        } else {
+            self.rules.local().covers(&prefix)
         };
         if !is_here && !has_evicted && self.keeper.may_have_written(&prefix, &self.sessions) {
             context.base.patterns.services.doubt_get(prefix);

@@ -72,9 +72,10 @@ impl Probe {
             self.most = most;
         }
         (self.trips, self.counted_at) =
-            match self.counted_at - earlier.counted_at >= HUB_CLOCK_PRECISION {
-                true => (earlier.trips.saturating_add(1), self.counted_at),
-                false => (earlier.trips, earlier.counted_at),
+            if self.counted_at - earlier.counted_at >= HUB_CLOCK_PRECISION {
+                (earlier.trips.saturating_add(1), self.counted_at)
+            } else {
+                (earlier.trips, earlier.counted_at)
             };
         self
     }

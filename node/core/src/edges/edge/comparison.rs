@@ -40,8 +40,9 @@ impl Comparison {
         values: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
         stream: &mut Stream,
     ) -> Self {
-        let values = values.take(MAX_VALUES);
-        let values = values.map(|(name, it)| (salt.hash(name), (salt.hash(it), it.clone())));
+        let values = values
+            .take(MAX_VALUES)
+            .map(|(name, it)| (salt.hash(name), (salt.hash(it), it.clone())));
         let mut new = Self {
             salt,
             values: values.collect(),
@@ -86,7 +87,7 @@ impl Comparison {
     ) -> Result<Option<Bytes>, Broken> {
         match step {
             Compare::Differing(numbers) if self.is_asking() => {
-                let differing = BTreeSet::from_iter(numbers.into_iter().map(usize::from));
+                let differing: BTreeSet<_> = numbers.into_iter().map(usize::from).collect();
                 let buckets = std::mem::take(&mut self.buckets);
                 self.list(stream, |key| differing.contains(&bucket_of(key, buckets)));
             }
@@ -108,7 +109,7 @@ impl Comparison {
     }
 
     fn list(&self, stream: &mut Stream, is_listed: impl Fn(Key) -> bool) {
-        let listed = Vec::from_iter(self.digests().filter(|it| is_listed(it.0)));
+        let listed: Vec<_> = self.digests().filter(|it| is_listed(it.0)).collect();
         for part in listed.chunks(MAX_ITEMS) {
             stream.send(&Frame::Compare(Compare::Known(self.salt, part.to_vec())));
         }

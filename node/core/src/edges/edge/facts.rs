@@ -66,8 +66,10 @@ impl Facts {
     /// values would replace them.
     pub(super) fn agree(&self, mesh: &Mesh) -> bool {
         let local = |node| self.settings_of(node).map(|it| it.1);
-        let mut linked = mesh.live().iter().filter(|it| mesh.is_linked(**it));
-        linked.all(|it| local(*it) == local(mesh.me()))
+        mesh.live()
+            .iter()
+            .filter(|it| mesh.is_linked(**it))
+            .all(|it| local(*it) == local(mesh.me()))
     }
 
     /// Whether the settings of the edge's nodes have differed for longer than a joining node needs
@@ -79,8 +81,10 @@ impl Facts {
 
     /// The name for this edge in the settings of each live node. These names can differ.
     pub(super) fn names(&self, mesh: &Mesh) -> impl Iterator<Item = &String> {
-        let live = self.nodes.keys().filter(move |it| mesh.is_live(**it));
-        live.filter_map(|it| Some(self.settings_of(*it)?.0))
+        self.nodes
+            .keys()
+            .filter(move |it| mesh.is_live(**it))
+            .filter_map(|it| Some(self.settings_of(*it)?.0))
     }
 
     fn settings_of(&self, node: Instance) -> Option<(&String, &Prefixes)> {
@@ -91,8 +95,10 @@ impl Facts {
     }
 
     fn all<'a>(&'a self, mesh: &Mesh) -> impl Iterator<Item = (Instance, &'a Fact)> {
-        let live = self.nodes.iter().filter(move |it| mesh.is_live(*it.0));
-        live.flat_map(|(node, facts)| facts.iter().map(move |it| (*node, it)))
+        self.nodes
+            .iter()
+            .filter(move |it| mesh.is_live(*it.0))
+            .flat_map(|(node, facts)| facts.iter().map(move |it| (*node, it)))
     }
 
     /// The edge's node that is connected to the hub, with the edge's name and the hub's rules and
@@ -141,11 +147,13 @@ impl Facts {
 
     /// The services that have a worker at another live node of this edge.
     pub(super) fn offered_elsewhere(&self, mesh: &Mesh) -> BTreeSet<Bytes> {
-        let offered = self.all(mesh).flat_map(|(node, fact)| match fact {
-            Fact::Offered(services) if node != mesh.me() => &services[..],
-            _ => &[],
-        });
-        offered.cloned().collect()
+        self.all(mesh)
+            .flat_map(|(node, fact)| match fact {
+                Fact::Offered(services) if node != mesh.me() => &services[..],
+                _ => &[],
+            })
+            .cloned()
+            .collect()
     }
 
     pub(super) fn backlog(&self, mesh: &Mesh) -> Backlog {

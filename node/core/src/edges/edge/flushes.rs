@@ -71,12 +71,13 @@ impl Flushes {
                 .base
                 .mesh()
                 .live_owner_of(Partition::of_topic(VALUES_OUTBOX));
-            match keeper == me {
-                true => self.handle_question(me, last_get),
-                false => context
+            if keeper == me {
+                self.handle_question(me, last_get)
+            } else {
+                context
                     .common
                     .members
-                    .send(context.base, keeper, Notice::Flush(last_get)),
+                    .send(context.base, keeper, Notice::Flush(last_get))
             }
         }
 

@@ -61,11 +61,13 @@ impl Following {
         // because a message could be lost or repeated then.
         let is_watched = |it: &Bytes| asked.overlaps(it) || wanted.subscribed.overlaps(it);
         let current = self.topics.prefixes();
-        let kept = current.iter();
-        let kept = kept.filter(|it| wanted.written.covers(it) || is_watched(it));
-        let mut followed = Vec::from_iter(kept.cloned());
+        let mut followed: Vec<_> = current
+            .iter()
+            .filter(|it| wanted.written.covers(it) || is_watched(it))
+            .cloned()
+            .collect();
 
-        let mut subscribed = Vec::from_iter(wanted.subscribed.iter().cloned());
+        let mut subscribed: Vec<_> = wanted.subscribed.iter().cloned().collect();
         for prefix in wanted.written.iter().filter(|it| !current.covers(it)) {
             if asked.contains(prefix) || wanted.subscribed.covers(prefix) {
                 subscribed.push(prefix.clone());
@@ -145,8 +147,9 @@ impl Following {
 
     /// The prefixes under which the hub has only own topics, so that the edge has all its values.
     pub(super) fn complete(&self) -> Prefixes {
-        let all = self.confirmed.iter();
-        all.filter(|it| !self.partial.contains(*it))
+        self.confirmed
+            .iter()
+            .filter(|it| !self.partial.contains(*it))
             .cloned()
             .collect()
     }

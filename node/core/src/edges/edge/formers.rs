@@ -76,13 +76,13 @@ impl Formers {
         }
 
         let id = TaskId::parse(id)?;
-        let found = self
-            .all
-            .iter_mut()
-            .find_map(|(slot, tasks)| match is_final {
-                true => Some((*slot, tasks.remove(&id)?)),
-                false => Some((*slot, tasks.get(&id)?.clone())),
-            });
+        let found = self.all.iter_mut().find_map(|(slot, tasks)| {
+            if is_final {
+                Some((*slot, tasks.remove(&id)?))
+            } else {
+                Some((*slot, tasks.get(&id)?.clone()))
+            }
+        });
         if let Some(reported) = self
             .reported
             .as_mut()
@@ -110,7 +110,9 @@ impl Formers {
             .checked_sub(used)
             .filter(|it| *it > 0)?
             .to_string();
-        let mut parts = Vec::from_iter(frames(command, 0..command.len()).map(|it| &command[it.1]));
+        let mut parts: Vec<_> = frames(command, 0..command.len())
+            .map(|it| &command[it.1])
+            .collect();
         // Replace the frame with the credit. It is the last frame of `$zmesh.work`, and the fourth
         // frame of `$zmesh.subscribe`.
         let at = parts.len().min(4) - 1;

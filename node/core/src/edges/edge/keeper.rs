@@ -79,8 +79,8 @@ impl Keeper {
 
     /// The prefixes whose values the edge has because of a subscriber, and not of its own writes.
     pub(super) fn mirrored(&self) -> Prefixes {
-        let profiles = self.profile.iter();
-        profiles
+        self.profile
+            .iter()
             .flat_map(|it| it.mirrored.without(&it.written))
             .collect()
     }

@@ -225,8 +225,9 @@ impl Messages {
     /// to `demand`.
     fn load(&mut self, base: &mut Base) -> bool {
         self.is_loaded = base.queues().may_deliver(&DEMAND);
-        let stored = record::all(base, &DEMAND).last();
-        let stored = stored.and_then(|it| postcard::from_bytes::<BTreeSet<Bytes>>(&it).ok());
+        let stored = record::all(base, &DEMAND)
+            .last()
+            .and_then(|it| postcard::from_bytes::<BTreeSet<Bytes>>(&it).ok());
         let (unstored, names): (Vec<_>, Vec<_>) = stored
             .into_iter()
             .flatten()
@@ -272,7 +273,7 @@ impl Messages {
                 .unstored
                 .iter()
                 .map(|it| Bytes::from([UNSTORED, it].concat()));
-            let names = BTreeSet::from_iter(demand.iter().cloned().chain(unstored));
+            let names: BTreeSet<_> = demand.iter().cloned().chain(unstored).collect();
             record::store(context, &DEMAND, &encode(&names));
             self.is_stored = true;
             self.next_store = context.now + DEMAND_STORE_PAUSE;
@@ -309,7 +310,7 @@ impl Messages {
                     demand.extend(added.into_iter().take(room));
                     self.is_stored = false;
                     has_changed = true;
-                    let gone = Vec::from_iter(removed.iter().filter_map(|it| groups::parts(it)));
+                    let gone: Vec<_> = removed.iter().filter_map(|it| groups::parts(it)).collect();
                     if !gone.is_empty() {
                         set_aside(context, &gone, demand);
                         sessions.close(self.slot);
@@ -386,8 +387,10 @@ fn prefixes_with_credit<'a>(
     names: impl Iterator<Item = &'a Bytes>,
 ) -> Prefixes {
     let with_credit = names.filter(|it| !demand.contains(&no_credit_mark(it)[..]));
-    let groups = with_credit.filter_map(|it| groups::parts(it));
-    groups.map(|it| Bytes::copy_from_slice(it.1)).collect()
+    with_credit
+        .filter_map(|it| groups::parts(it))
+        .map(|it| Bytes::copy_from_slice(it.1))
+        .collect()
 }
 
 /// Notes that the uplink was broken or stalled, so that the edge may not know all groups of the
@@ -402,7 +405,7 @@ pub(super) fn doubt_unstored(context: &mut Context<'_>) {
 /// `gone`. Without this, a group's consumer that is down when the edge reconnects would lose the
 /// whole backlog, and nobody would notice.
 fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeSet<Bytes>) {
-    let staying = Vec::from_iter(demand.iter().filter_map(|it| groups::parts(it)));
+    let staying: Vec<_> = demand.iter().filter_map(|it| groups::parts(it)).collect();
     if staying.len() >= MAX_GROUPS {
         // Leave all messages in the outbox. The hub's list of groups may have been cut off at its
         // limit, so a group that is missing from the list may still exist.

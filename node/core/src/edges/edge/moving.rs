@@ -45,8 +45,9 @@ impl Moving {
     /// The connection to a draining node of the hub that carries this uplink session, if there is
     /// one.
     pub(super) fn former_of(&mut self, node: Instance, number: u64) -> Option<&mut Uplink> {
-        let mut formers = self.formers.iter_mut();
-        formers.find(|it| it.nodes().get(&node) >= Some(&number))
+        self.formers
+            .iter_mut()
+            .find(|it| it.nodes().get(&node) >= Some(&number))
     }
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
@@ -65,9 +66,10 @@ impl Edge {
     }
 
     pub(super) fn add_uplink(&mut self, context: &mut Context<'_>, client: ClientId) {
-        let uplink = match self.uplink.is_leaving() {
-            true => self.moving.next.insert(Uplink::default()),
-            false => &mut self.uplink,
+        let uplink = if self.uplink.is_leaving() {
+            self.moving.next.insert(Uplink::default())
+        } else {
+            &mut self.uplink
         };
         uplink.connect(context, client, &self.name);
     }
@@ -106,9 +108,13 @@ impl Edge {
         self.share_uplink(context);
 
         for (&node, &highest) in former.nodes() {
-            match node == context.base.mesh().me() {
-                true => self.handle_former(highest),
-                false => (context.common.members).send(context.base, node, Notice::Former(highest)),
+            if node == context.base.mesh().me() {
+                self.handle_former(highest)
+            } else {
+                context
+                    .common
+                    .members
+                    .send(context.base, node, Notice::Former(highest))
             }
         }
 

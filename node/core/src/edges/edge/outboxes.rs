@@ -75,7 +75,9 @@ impl Outboxes {
             sent == self.windows.values().map(|it| it.bytes).sum::<usize>()
         });
         self.windows.retain(|_, it| it.bytes > 0);
-        self.windows.values_mut().for_each(|it| it.after = 0);
+        for window in self.windows.values_mut() {
+            window.after = 0;
+        }
     }
 
     pub(super) fn advance(
@@ -115,7 +117,9 @@ impl Outboxes {
             match self.send(context, stream, &queue, &terms) {
                 Turn::Used => self.turns.push_back(queue),
                 Turn::Blocked => waiting.push_back(queue),
-                Turn::Over => _ = self.due.remove(&queue),
+                Turn::Over => {
+                    self.due.remove(&queue);
+                }
             }
         }
 

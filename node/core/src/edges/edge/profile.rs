@@ -46,11 +46,12 @@ impl Profile {
     /// right stamps.
     pub(super) fn inherit(&mut self, older: &Self) {
         self.add_written(older.written.iter());
-        let missing = older
+        let missing: Vec<_> = older
             .eras
             .iter()
-            .filter(|it| self.position_of(it).is_none());
-        let missing = Vec::from_iter(missing.copied());
+            .filter(|it| self.position_of(it).is_none())
+            .copied()
+            .collect();
         self.eras.splice(..0, missing);
         self.note_eras(Vec::new());
     }
@@ -118,8 +119,10 @@ impl Profile {
             self.mirrored_at = clock.max(self.mirrored_at.saturating_add(1));
         }
         // The hub may never confirm a topic that the edge does not follow by its name.
-        let all = self.unconfirmed.iter();
-        let followed = all.filter(|it| self.written.contains(it));
+        let followed = self
+            .unconfirmed
+            .iter()
+            .filter(|it| self.written.contains(it));
         self.set_unconfirmed(followed.cloned().collect());
     }
 

@@ -185,16 +185,19 @@ impl Proxies {
                 continue;
             };
             let (client, number) = key;
-            match proxy.advance(context, sessions, client, number, flushed) {
-                true => _ = self.by_session.insert(proxy.slot().number(), key),
-                false => self.remove(sessions, key),
+            if proxy.advance(context, sessions, client, number, flushed) {
+                _ = self.by_session.insert(proxy.slot().number(), key)
+            } else {
+                self.remove(sessions, key)
             }
         }
     }
 
     fn remove(&mut self, sessions: &mut Sessions, key: Key) {
         if let Some(proxy) = self.all.remove(&key) {
-            proxy.slots().for_each(|it| sessions.close(it));
+            for slot in proxy.slots() {
+                sessions.close(slot);
+            }
         }
     }
 

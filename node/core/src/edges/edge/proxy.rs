@@ -180,8 +180,9 @@ impl Proxy {
 
     pub(super) fn unregister(&mut self, sessions: &mut Sessions, queue: &[u8], message: Bytes) {
         self.registrations.remove(queue);
-        self.slots()
-            .for_each(|it| send(sessions, it, message.clone()));
+        for slot in self.slots() {
+            send(sessions, slot, message.clone());
+        }
     }
 
     /// Resends to the hub the worker's registrations for the queues that `is_due` selects, each
@@ -244,7 +245,7 @@ impl Proxy {
         if self.phase != Phase::Working {
             return;
         }
-        let queues = Vec::from_iter(self.queues().cloned());
+        let queues: Vec<_> = self.queues().cloned().collect();
         self.phase = Phase::Retiring;
         sessions
             .stream(self.slot)

@@ -21,7 +21,7 @@ pub(super) fn all(base: &Base, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 pub(super) fn store(context: &mut Context<'_>, queue: &Bytes, value: &[u8]) {
     let base = &mut *context.base;
     let body = last_frame(value);
-    let mut stored = Vec::from_iter(base.queues().outbox(queue, 0).map(|it| it.task));
+    let mut stored: Vec<_> = base.queues().outbox(queue, 0).map(|it| it.task).collect();
     let is_last = stored.pop_if(|it| it.body == body).is_some();
     let is_synced = is_last
         && base.disk.is_drained(&base.context, &base.patterns)

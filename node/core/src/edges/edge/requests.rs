@@ -59,15 +59,14 @@ impl Requests {
         sessions: &Sessions,
         local: &Prefixes,
     ) {
-        let offers = Vec::from_iter(
-            context
-                .base
-                .services()
-                .offers()
-                .into_iter()
-                .filter(|it| !local.covers(&it.0))
-                .take(MAX_ITEMS),
-        );
+        let offers: Vec<_> = context
+            .base
+            .services()
+            .offers()
+            .into_iter()
+            .filter(|it| !local.covers(&it.0))
+            .take(MAX_ITEMS)
+            .collect();
         facts.share(
             context,
             Fact::Offered(offers.iter().map(|it| it.0.clone()).collect()),
@@ -184,9 +183,10 @@ impl Requests {
     /// their uplink session can still be resumed (`has_session`), and fail otherwise.
     fn wait_for_uplink(&mut self, context: &mut Context<'_>, has_session: bool) {
         let mut failed = Vec::new();
-        match has_session {
-            true => _ = self.asked.send(context, None),
-            false => failed.extend(self.asked.take_all()),
+        if has_session {
+            _ = self.asked.send(context, None)
+        } else {
+            failed.extend(self.asked.take_all())
         }
         let services = &mut context.base.patterns.services;
         failed.extend(std::iter::from_fn(|| services.take_forwarded()).map(|it| it.id));

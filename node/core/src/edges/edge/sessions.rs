@@ -87,8 +87,10 @@ impl Sessions {
 
     pub(super) fn handle_tick(&mut self, now: Time) {
         invariant("only open sessions are resumed or restarted", || {
-            let mut numbers = self.resuming.iter().chain(&self.restartable);
-            numbers.all(|it| self.streams.contains_key(it))
+            self.resuming
+                .iter()
+                .chain(&self.restartable)
+                .all(|it| self.streams.contains_key(it))
         });
         if self.route.is_none() && self.since + UPLINK_RESUMABLE <= now {
             *self = Self {
@@ -104,9 +106,11 @@ impl Sessions {
     /// node.
     pub(super) fn handle_former(&mut self, highest: u64) {
         self.former = self.former.max(highest);
-        let former = self.streams.range(..=highest);
-        let over = former.filter(|it| self.restartable.contains(it.0) || !it.1.speaks(2));
-        for number in Vec::from_iter(over.map(|it| *it.0)) {
+        let over = self
+            .streams
+            .range(..=highest)
+            .filter(|it| self.restartable.contains(it.0) || !it.1.speaks(2));
+        for number in over.map(|it| *it.0).collect::<Vec<_>>() {
             self.end(number);
         }
     }
@@ -216,17 +220,16 @@ impl Sessions {
             }
         }
         for (number, step) in self.steps.drain(..) {
-            match holder == context.base.mesh().me() {
-                true => moving
+            if holder == context.base.mesh().me() {
+                moving
                     .former_of(holder, number)
                     .unwrap_or(uplink)
-                    .send(context, holder, number, step),
-                false => {
-                    context
-                        .common
-                        .members
-                        .send(context.base, holder, Notice::ToHub(number, step))
-                }
+                    .send(context, holder, number, step)
+            } else {
+                context
+                    .common
+                    .members
+                    .send(context.base, holder, Notice::ToHub(number, step))
             }
         }
     }

@@ -90,9 +90,11 @@ impl Edge {
             .held()
             .take(MAX_DENIED)
             .map(|it| (Right::Publish, it.clone()));
-        let forbidden = base.router().forbidden();
-        let forbidden = forbidden.filter(|it| base.context.now < it.at + FORBIDDEN_REPORTED_FOR);
-        let forbidden = forbidden.map(|it| (Right::Publish, it.topic.clone()));
+        let forbidden = base
+            .router()
+            .forbidden()
+            .filter(|it| base.context.now < it.at + FORBIDDEN_REPORTED_FOR)
+            .map(|it| (Right::Publish, it.topic.clone()));
         let names = forbidden
             .into_iter()
             .chain(queues)
@@ -115,14 +117,13 @@ impl Edge {
 
     pub(in crate::edges) fn is_busy_with(&self, client: ClientId) -> bool {
         self.sessions.terms().is_some()
-            && match self.uplink.connection() == Some(client) || self.moving.is_former(client) {
-                true => {
-                    !self.sessions.is_flushed()
-                        || !self.requests.is_idle()
-                        || !self.former_requests.is_empty()
-                        || self.proxies.is_any_busy()
-                }
-                false => self.proxies.is_busy(client),
+            && if self.uplink.connection() == Some(client) || self.moving.is_former(client) {
+                !self.sessions.is_flushed()
+                    || !self.requests.is_idle()
+                    || !self.former_requests.is_empty()
+                    || self.proxies.is_any_busy()
+            } else {
+                self.proxies.is_busy(client)
             }
     }
 

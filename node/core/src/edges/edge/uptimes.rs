@@ -25,9 +25,10 @@ pub(super) struct Uptimes(BTreeMap<u64, VecDeque<(u64, Nanos)>>);
 
 impl Uptimes {
     pub(super) fn lead_of(&self, context: &Context<'_>, node: u64) -> Option<Nanos> {
-        match node == context.base.mesh().me().0 {
-            true => Some(Nanos::default()),
-            false => highest(self.0.get(&node)?),
+        if node == context.base.mesh().me().0 {
+            Some(Nanos::default())
+        } else {
+            highest(self.0.get(&node)?)
         }
     }
 
@@ -57,7 +58,7 @@ impl Uptimes {
         }
 
         let is_needed = |node| mesh.is_live(Instance(node)) || needed.contains(&Some(node));
-        let mut ended = Vec::from_iter(self.leads().filter(|it| !is_needed(it.0)));
+        let mut ended: Vec<_> = self.leads().filter(|it| !is_needed(it.0)).collect();
         // If too many ended processes are known, forget those that started first. All nodes then
         // forget the same ones, and do not learn them from each other again.
         ended.sort_by_key(|it| it.1);

@@ -89,7 +89,7 @@ impl EdgeValues {
         // must not make the hub's values conditional on the edge's current ones.
         let subscribed = watcher.change(
             context,
-            &Vec::from_iter(prefixes.iter().cloned()),
+            &prefixes.iter().cloned().collect::<Vec<_>>(),
             Vec::new(),
         );
         Self {
@@ -132,8 +132,9 @@ impl EdgeValues {
     /// Whether the edge has a value or a write of a topic that is longer than this prefix of it.
     fn has_longer(&self, prefix: &[u8]) -> bool {
         let values = self.mirror.changes_within(prefix).map(|it| it.0);
-        let mut names = values.chain(self.writes.names_within(prefix));
-        names.any(|it| it.len() > prefix.len())
+        values
+            .chain(self.writes.names_within(prefix))
+            .any(|it| it.len() > prefix.len())
     }
 
     /// The edge's topics with this prefix, each with a lower bound for the age of its value. They
@@ -187,8 +188,9 @@ impl EdgeValues {
                 Frame::Messages(chunk) => {
                     let at = (self.phase != Phase::Reading).then_some(context.now);
                     let all = spans(&chunk, WIDEST).unwrap_or_default();
-                    let shared = all.iter().filter(|it| rules.keep_of(it.topic(&chunk)) > 0);
-                    shared.for_each(|it| self.mirror.note_here(&chunk, it, at));
+                    all.iter()
+                        .filter(|it| rules.keep_of(it.topic(&chunk)) > 0)
+                        .for_each(|it| self.mirror.note_here(&chunk, it, at));
                 }
                 Frame::Subscribed(_) => self.phase = Phase::Read,
                 _ => {}
@@ -210,8 +212,10 @@ impl EdgeValues {
     /// node has not finished reading the edge's values.
     pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
         if self.phase != Phase::Reading {
-            let values = self.mirror.values().filter(|it| !self.writes.has(it.0));
-            values.for_each(|it| write::append(context, it.1, WrittenAt::Oldest));
+            self.mirror
+                .values()
+                .filter(|it| !self.writes.has(it.0))
+                .for_each(|it| write::append(context, it.1, WrittenAt::Oldest));
         }
         self.phase != Phase::Reading
     }
@@ -248,9 +252,12 @@ impl EdgeValues {
         // Drop the value of another site that nobody reads any more, as if the hub lacked it. It
         // would count as an own topic in the next session.
         let is_left_over = |name: &[u8]| own.excludes(name) && !interest.asked().covers(name);
-        let is_confirmed = |name: &[u8]| match own.has(name) {
-            true => self.following.confirms(name),
-            false => interest.confirmed().covers(name) || is_left_over(name),
+        let is_confirmed = |name: &[u8]| {
+            if own.has(name) {
+                self.following.confirms(name)
+            } else {
+                interest.confirmed().covers(name) || is_left_over(name)
+            }
         };
         let is_written = |name: &[u8]| written.covers(name) && !own.excludes(name);
         self.mirror
@@ -287,7 +294,9 @@ impl EdgeValues {
             Phase::Read => (wanted.subscribed.clone(), wanted.written.clone()),
             _ => {
                 let has_longer = |prefix: &[u8]| self.has_longer(prefix);
-                return (self.following).next_request(wanted, self.interest.asked(), has_longer);
+                return self
+                    .following
+                    .next_request(wanted, self.interest.asked(), has_longer);
             }
         };
         Some(Request {
@@ -309,8 +318,10 @@ impl EdgeValues {
 
         // A topic whose deletion is on its way is the edge's own, too. No value equals this one.
         let nothing = Bytes::new();
-        let deleted = followed.iter().flat_map(|it| self.writes.names_within(it));
-        let deleted = deleted.filter(|it| !self.mirror.has(it));
+        let deleted = followed
+            .iter()
+            .flat_map(|it| self.writes.names_within(it))
+            .filter(|it| !self.mirror.has(it));
         let is_new = |name: &[u8]| added.covers(name) && !asked.covers(name) && !own.has(name);
         let values = self.mirror.values().filter(|it| is_new(it.0));
         let values = deleted.map(|it| (it, &nothing)).chain(values);

@@ -68,7 +68,9 @@ impl Edge {
         let base = &*context.base;
         let now = context.now;
         let queues = base.queues().longest_waits(now);
-        let mut own = Vec::from_iter(queues.filter_map(|it| self.wait_in_queue(base, it)));
+        let mut own: Vec<_> = queues
+            .filter_map(|it| self.wait_in_queue(base, it))
+            .collect();
         if let Some((client, slot)) = self.topics.source() {
             let queued = base.router().client_positions(client);
             let count = base.router().client_waiting(client).messages;

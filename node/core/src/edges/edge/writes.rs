@@ -104,8 +104,10 @@ impl Writes {
     }
 
     pub(super) fn names_within<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = &'a Bytes> {
-        let later = self.topics.range::<[u8], _>((Included(prefix), Unbounded));
-        later.map(|it| it.0).take_while(|it| it.starts_with(prefix))
+        self.topics
+            .range::<[u8], _>((Included(prefix), Unbounded))
+            .map(|it| it.0)
+            .take_while(|it| it.starts_with(prefix))
     }
 
     /// Whether the outbox has a new value of the topic `name` that the hub permits, and that is
@@ -176,9 +178,10 @@ impl Writes {
                 names.push(write.name.clone());
                 Topic {
                     // The write may be from before its topic became a feed.
-                    keep: match rules.hub().is_feed(&write.name) {
-                        true => MAX_KEEP as usize,
-                        false => rules.hub().keep_of(&write.name),
+                    keep: if rules.hub().is_feed(&write.name) {
+                        MAX_KEEP as usize
+                    } else {
+                        rules.hub().keep_of(&write.name)
                     },
                     ..Topic::default()
                 }
@@ -221,9 +224,13 @@ impl Writes {
         if !waits || self.is_reordered || !(1..topic.unsent.len()).contains(&topic.keep) {
             return;
         }
-        let all = topic.unsent.iter().enumerate();
-        let mut committed = all.filter(|it| it.1.position <= self.committed);
-        let first = committed.nth_back(topic.keep - 1).map_or(0, |it| it.0);
+        let first = topic
+            .unsent
+            .iter()
+            .enumerate()
+            .filter(|it| it.1.position <= self.committed)
+            .nth_back(topic.keep - 1)
+            .map_or(0, |it| it.0);
         for write in topic.unsent.drain(..first) {
             self.unsent.remove(&write.position);
             self.ids.remove(&write.id);
@@ -306,9 +313,10 @@ impl Writes {
             let topic = self.topics.get_mut(&write.name).expect("it has a write");
             topic.postponed -= 1;
             let loss = (topic.keep > 1).then_some(OVERTAKEN);
-            match time < topic.taken {
-                true => self.end(context, &write, loss),
-                false => self.transmit(context, stream, time, write),
+            if time < topic.taken {
+                self.end(context, &write, loss)
+            } else {
+                self.transmit(context, stream, time, write)
             }
         }
     }

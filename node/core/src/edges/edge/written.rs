@@ -37,8 +37,12 @@ impl Profile {
             return false;
         }
 
-        let all = self.written.iter().cloned().chain(added);
-        let (expiring, lasting): (Vec<_>, Vec<_>) = all.partition(|it| self.keep_for(it).is_some());
+        let (expiring, lasting): (Vec<_>, Vec<_>) = self
+            .written
+            .iter()
+            .cloned()
+            .chain(added)
+            .partition(|it| self.keep_for(it).is_some());
         let lasting = Prefixes::from_iter(lasting).limited(MAX_LASTING);
         self.written = lasting.or(&Prefixes::from_iter(expiring));
         true
@@ -82,13 +86,17 @@ impl Profile {
     }
 
     fn count_expiring(&self) -> usize {
-        let all = self.written.iter();
-        all.filter(|it| self.keep_for(it).is_some()).count()
+        self.written
+            .iter()
+            .filter(|it| self.keep_for(it).is_some())
+            .count()
     }
 
     fn keep_for(&self, topic: &[u8]) -> Option<Time> {
-        let rules = self.topics.iter();
-        let matching = rules.filter(|it| topic.starts_with(it.prefix.as_bytes()));
+        let matching = self
+            .topics
+            .iter()
+            .filter(|it| topic.starts_with(it.prefix.as_bytes()));
         matching.max_by_key(|it| it.prefix.len())?.keep_for
     }
 }

@@ -57,7 +57,8 @@ impl Aggregates {
     pub(super) fn review(&mut self, subscribed: &BTreeSet<&[u8]>, now: Time) {
         self.next_review = now + AGGREGATE_REVIEW_EVERY;
         self.all.retain(|_, until| now < *until);
-        (self.ended).retain(|_, at| now < *at + SHORT_SUBSCRIPTION_COUNTS_FOR);
+        self.ended
+            .retain(|_, at| now < *at + SHORT_SUBSCRIPTION_COUNTS_FOR);
 
         let mut short = Vec::new();
         self.present.retain(|prefix, since| {
@@ -105,15 +106,18 @@ impl Aggregates {
 }
 
 fn count_within(names: &BTreeMap<Bytes, Time>, stem: &Bytes) -> usize {
-    let later = names.range(stem.clone()..);
-    later.take_while(|it| it.0.starts_with(stem)).count()
+    names
+        .range(stem.clone()..)
+        .take_while(|it| it.0.starts_with(stem))
+        .count()
 }
 
 /// The beginnings of a name that end with a separator, such as `.` or `/`. The longest comes first.
 fn stems(name: &Bytes) -> impl Iterator<Item = Bytes> {
     let is_separator = |byte: u8| byte == b' ' || byte.is_ascii_punctuation() && byte != b'$';
-    let ends = (0..name.len()).rev();
-    ends.filter(move |at| is_separator(name[*at]))
+    (0..name.len())
+        .rev()
+        .filter(move |at| is_separator(name[*at]))
         .map(|at| name.slice(..=at))
 }
 
@@ -148,11 +152,14 @@ mod tests {
 
     #[test]
     fn subscriptions_that_a_rolling_restart_interrupts_get_none() {
-        let names = Vec::from_iter((0..20).map(|it| format!("orders.{it}")));
+        let names: Vec<_> = (0..20).map(|it| format!("orders.{it}")).collect();
         let mut aggregates = Aggregates::default();
         for second in 0..60 {
-            let present = names.iter().filter(|_| second % 2 == 0);
-            let present = present.map(String::as_bytes).collect();
+            let present = names
+                .iter()
+                .filter(|_| second % 2 == 0)
+                .map(String::as_bytes)
+                .collect();
             aggregates.review(&present, Time::from_secs(second));
         }
         assert_eq!(aggregates.iter().count(), 0);

@@ -35,8 +35,10 @@ impl Hub {
     /// The memory of the buffers of all uplinks.
     pub(in crate::edges) fn memory(&self, common: &Common) -> usize {
         let sessions = self.sessions.values().map(|it| it.memory());
-        let connections = self.connections.keys();
-        let unwritten = connections.filter_map(|it| common.unwritten(*it));
+        let unwritten = self
+            .connections
+            .keys()
+            .filter_map(|it| common.unwritten(*it));
         sessions.chain(unwritten).sum()
     }
 

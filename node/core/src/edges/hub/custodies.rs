@@ -173,8 +173,11 @@ impl Custodies {
     }
 
     fn named(&self, now: Time) -> Vec<Key> {
-        let named = self.edges.iter().filter(|it| now < it.1.named_until);
-        named.map(|it| it.0.clone()).collect()
+        self.edges
+            .iter()
+            .filter(|it| now < it.1.named_until)
+            .map(|it| it.0.clone())
+            .collect()
     }
 
     fn change(&mut self, key: Key, change: impl FnOnce(&mut Entry)) {
@@ -190,13 +193,15 @@ impl Custodies {
     }
 
     fn notice<'a>(&self, keys: impl Iterator<Item = &'a Key>, now: Time) -> Option<Notice> {
-        let entries = keys.filter_map(|it| self.edges.get_key_value(it));
-        let all = Vec::from_iter(entries.map(|(key, known)| KnownCustody {
-            edge: key.clone(),
-            version: known.version,
-            custody: known.custody,
-            named_for: known.named_until.saturating_sub(now),
-        }));
+        let all: Vec<_> = keys
+            .filter_map(|it| self.edges.get_key_value(it))
+            .map(|(key, known)| KnownCustody {
+                edge: key.clone(),
+                version: known.version,
+                custody: known.custody,
+                named_for: known.named_until.saturating_sub(now),
+            })
+            .collect();
         (!all.is_empty()).then_some(Notice::Custodies(all))
     }
 }

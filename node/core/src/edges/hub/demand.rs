@@ -38,8 +38,10 @@ impl Hub {
                 continue;
             };
 
-            let offer = session.connection().and_then(|it| offers.get(&it));
-            let offer = offer.unwrap_or(&no_offer);
+            let offer = session
+                .connection()
+                .and_then(|it| offers.get(&it))
+                .unwrap_or(&no_offer);
             let mut wanted = demand.for_edge(client, session.owner().rule.as_deref());
             if !offer.aggregates.is_empty() {
                 wanted = Rc::new(wanted.or(&offer.aggregates));
@@ -194,22 +196,27 @@ impl<'a> Demand<'a> {
         is_steady: impl Fn(&[u8]) -> bool,
     ) -> BTreeSet<Bytes> {
         let within = wanted.iter().flat_map(|prefix| {
-            let later = self.groups.range((&prefix[..], &b""[..])..);
-            later.take_while(move |it| it.0.starts_with(prefix))
+            self.groups
+                .range((&prefix[..], &b""[..])..)
+                .take_while(move |it| it.0.starts_with(prefix))
         });
         let around = wanted
             .iter()
-            .flat_map(|it| (0..it.len()).map(|end| &it[..end]));
-        let around = around.flat_map(|prefix| {
-            let later = self.groups.range((prefix, &b""[..])..);
-            later.take_while(move |it| it.0 == prefix)
-        });
-        let groups = within.chain(around).take(MAX_GROUPS);
-        let groups = groups.flat_map(|(_, name)| {
-            let mark = self.marks.get(name).cloned();
-            mark.into_iter().chain([Bytes::copy_from_slice(name)])
-        });
-        let mut all = BTreeSet::from_iter(groups.chain(wanted.iter().cloned()));
+            .flat_map(|it| (0..it.len()).map(|end| &it[..end]))
+            .flat_map(|prefix| {
+                self.groups
+                    .range((prefix, &b""[..])..)
+                    .take_while(move |it| it.0 == prefix)
+            });
+        let mut all: BTreeSet<_> = within
+            .chain(around)
+            .take(MAX_GROUPS)
+            .flat_map(|(_, name)| {
+                let mark = self.marks.get(name).cloned();
+                mark.into_iter().chain([Bytes::copy_from_slice(name)])
+            })
+            .chain(wanted.iter().cloned())
+            .collect();
         all.extend(self.subscribers_of(wanted, aggregates, is_steady).to_vec());
         self.work += all.len();
         all
@@ -224,14 +231,16 @@ impl<'a> Demand<'a> {
         let all = &self.subscribers;
         let key = [wanted, aggregates].map(|it| it.iter().cloned().collect());
         self.names.entry(key).or_insert_with(|| {
-            let found = wanted.iter().flat_map(|prefix| {
-                let around = (0..prefix.len()).filter_map(|end| all.get(&prefix[..end]));
-                let within = all
-                    .range(&prefix[..]..)
-                    .take_while(|it| it.starts_with(prefix));
-                around.chain(within).copied()
-            });
-            let found = found.inspect(|_| self.work += 1);
+            let found = wanted
+                .iter()
+                .flat_map(|prefix| {
+                    let around = (0..prefix.len()).filter_map(|end| all.get(&prefix[..end]));
+                    let within = all
+                        .range(&prefix[..]..)
+                        .take_while(|it| it.starts_with(prefix));
+                    around.chain(within).copied()
+                })
+                .inspect(|_| self.work += 1);
             let listed = found.filter(|it| !aggregates.covers(it) || is_steady(it));
             subscribers::names(listed).collect()
         })

@@ -65,12 +65,16 @@ impl Following {
         added: Vec<Bytes>,
         removed: Vec<Bytes>,
     ) -> Result<(), Broken> {
-        let gone = BTreeSet::from_iter(removed.iter().cloned());
+        let gone: BTreeSet<_> = removed.iter().cloned().collect();
         self.subscriber.change(context, &added, removed)?;
         self.read = Read::Running;
 
-        let kept = self.topics.prefixes().iter();
-        let kept = kept.filter(|it| !gone.contains(*it)).cloned();
+        let kept = self
+            .topics
+            .prefixes()
+            .iter()
+            .filter(|it| !gone.contains(*it))
+            .cloned();
         self.topics.set_prefixes(kept.chain(added).collect());
         self.partial.retain(|it| !gone.contains(it));
         Ok(())

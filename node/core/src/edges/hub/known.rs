@@ -164,8 +164,10 @@ impl Known {
         let is_equal = |bucket: usize| ours[bucket] == theirs[bucket];
         self.values
             .retain(|key, _| is_equal(bucket_of(*key, buckets)));
-        let differing = (0..buckets).filter(|it| !is_equal(*it));
-        let differing = differing.map(|it| it as u16).collect();
+        let differing = (0..buckets)
+            .filter(|it| !is_equal(*it))
+            .map(|it| it as u16)
+            .collect();
         stream.send(&Frame::Compare(Compare::Differing(differing)));
     }
 
@@ -218,9 +220,10 @@ impl Known {
     /// Ends the comparison of last values. Tells the edge which of the edge's values are different
     /// or missing at the hub.
     pub(super) fn finish(&mut self, stream: &mut Stream) {
-        let all = std::mem::take(&mut self.values).into_iter();
-        let changed = all.filter(|(_, it)| it.1 != State::LeftOut);
-        for part in Vec::from_iter(changed.map(|it| it.0)).chunks(MAX_ITEMS) {
+        let changed = std::mem::take(&mut self.values)
+            .into_iter()
+            .filter(|(_, it)| it.1 != State::LeftOut);
+        for part in changed.map(|it| it.0).collect::<Vec<_>>().chunks(MAX_ITEMS) {
             stream.send(&Frame::Compare(Compare::Changed(part.to_vec())));
         }
     }

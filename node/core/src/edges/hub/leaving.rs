@@ -49,7 +49,7 @@ impl Hub {
                 && matches!(connection.departure, Departure::Untold | Departure::Asked)
         };
         let due = self.connections.iter().filter(|it| is_due(it.1));
-        for client in Vec::from_iter(due.map(|it| *it.0)) {
+        for client in due.map(|it| *it.0).collect::<Vec<_>>() {
             let since = *self.moves.draining_since.get_or_insert(context.now);
             self.begin_move(context, client, Departure::Told, since);
         }
@@ -147,15 +147,19 @@ impl Hub {
     /// new work to other hub nodes, or until a time limit. It does not wait if the whole hub
     /// stops.
     pub(in crate::edges) fn have_edges_moved(&self, base: &Base) -> bool {
-        let all = self.connections.values();
-        let mut awaited = all.filter(|it| it.is_awaited(base.context.now));
+        let mut awaited = self
+            .connections
+            .values()
+            .filter(|it| it.is_awaited(base.context.now));
         !base.mesh().has_successor()
             || awaited.all(|it| self.sessions_of(it).all(Session::needs_no_more))
     }
 
     pub(in crate::edges) fn unmoved(&self) -> usize {
-        let all = self.connections.values();
-        all.filter(|it| it.departure != Departure::Moved).count()
+        self.connections
+            .values()
+            .filter(|it| it.departure != Departure::Moved)
+            .count()
     }
 
     /// Whether the edge on this connection has a newer uplink.

@@ -231,9 +231,10 @@ impl Messages {
     /// The messages that can be acked to the edge now: those at the front of `unanswered` that were
     /// published successfully.
     fn done(&self) -> impl Iterator<Item = &Waiting> {
-        let all = self.unanswered.iter();
-        let done = all.take_while(|it| it.outcome == Some(Outcome::Published));
-        done.map(|it| &it.message)
+        self.unanswered
+            .iter()
+            .take_while(|it| it.outcome == Some(Outcome::Published))
+            .map(|it| &it.message)
     }
 
     fn take_published(&mut self, published: &mut Published, now: Time) -> Vec<OutboxId> {
@@ -345,7 +346,10 @@ impl Messages {
             if is_awaited
                 || !base.may_read(client)
                 || has_full_group(base, topic)
-                || !(base.patterns.router).takes_acked(topic, rest.len(), context.now)
+                || !base
+                    .patterns
+                    .router
+                    .takes_acked(topic, rest.len(), context.now)
             {
                 return false;
             }

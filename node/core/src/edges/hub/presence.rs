@@ -94,9 +94,12 @@ impl Presence {
     /// Describes this node's open uplinks, for another node of the hub that may have missed the
     /// updates on them.
     pub(super) fn own(&self, base: &Base) -> Vec<Contact> {
-        let all = self.names.values().flat_map(BTreeMap::values);
-        let own = all.filter(|it| it.contact.uplink.0 == base.mesh().me().0);
-        own.map(|it| it.contact.clone()).collect()
+        self.names
+            .values()
+            .flat_map(BTreeMap::values)
+            .filter(|it| it.contact.uplink.0 == base.mesh().me().0)
+            .map(|it| it.contact.clone())
+            .collect()
     }
 
     /// The number of open uplinks at each live node that has any.
@@ -132,7 +135,11 @@ impl Presence {
     }
 
     fn of(&self, key: &Key) -> impl Iterator<Item = &Contact> + use<'_> {
-        let uplinks = self.names.get(key).into_iter().flat_map(BTreeMap::values);
-        uplinks.filter(|it| it.is_live).map(|it| &it.contact)
+        self.names
+            .get(key)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .filter(|it| it.is_live)
+            .map(|it| &it.contact)
     }
 }

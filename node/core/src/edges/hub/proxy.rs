@@ -178,9 +178,12 @@ impl Proxy {
 /// node. The list has a limit. The edge sends reports on unlisted tasks to the hub's next node,
 /// which passes them to the queues' owners.
 fn holding(base: &Base, client: ClientId) -> Frame {
-    let tasks = base.queues().workers().tasks_of(client);
-    let mut tasks =
-        Vec::from_iter(tasks.map(|(id, queue)| ((id.origin, id.number), queue.clone())));
+    let mut tasks: Vec<_> = base
+        .queues()
+        .workers()
+        .tasks_of(client)
+        .map(|(id, queue)| ((id.origin, id.number), queue.clone()))
+        .collect();
     tasks.sort_unstable();
     tasks.truncate(MAX_ITEMS);
     Frame::Holding(tasks)

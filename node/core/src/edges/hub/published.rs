@@ -83,7 +83,7 @@ impl Published {
             *old = new;
         }
         if self.all.len() > MAX_ORIGINS {
-            let mut ends = Vec::from_iter(self.all.values().map(|it| it.until));
+            let mut ends: Vec<_> = self.all.values().map(|it| it.until).collect();
             let median = *ends.select_nth_unstable(MAX_ORIGINS / 2).1;
             self.all.retain(|_, it| it.until > median);
         }
@@ -107,14 +107,16 @@ impl Published {
     }
 
     fn notices<'a>(&self, origins: impl Iterator<Item = &'a Origin>, now: Time) -> Vec<Notice> {
-        let ranges = origins.filter_map(|it| self.all.get_key_value(it));
-        let entries = Vec::from_iter(ranges.map(|((rule, origin), range)| Entry {
-            rule: rule.clone(),
-            origin: *origin,
-            after: range.after,
-            last: range.last,
-            left: range.until.saturating_sub(now),
-        }));
+        let entries: Vec<_> = origins
+            .filter_map(|it| self.all.get_key_value(it))
+            .map(|((rule, origin), range)| Entry {
+                rule: rule.clone(),
+                origin: *origin,
+                after: range.after,
+                last: range.last,
+                left: range.until.saturating_sub(now),
+            })
+            .collect();
         let parts = entries.chunks(PER_NOTICE);
         parts.map(|it| Notice::Published(it.into())).collect()
     }

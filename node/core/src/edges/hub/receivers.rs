@@ -166,9 +166,10 @@ impl Receivers {
         }
 
         self.counted_until = now;
-        self.held = match next.is_some_and(|it| self.awaits_subscriber(it)) {
-            true => self.held + step,
-            false => self.held.saturating_sub(step),
+        self.held = if next.is_some_and(|it| self.awaits_subscriber(it)) {
+            self.held + step
+        } else {
+            self.held.saturating_sub(step)
         };
         if earlier.0.len() > MAX_WAITS {
             earlier.0.clear();
@@ -178,9 +179,10 @@ impl Receivers {
         let mut over = Vec::new();
         for (name, absence) in &mut self.absent {
             absence.waited += step;
-            let patience = match is_split && subscribers::prefix_in(name).is_none() {
-                true => SPLIT_RECEIVER_TIMEOUT,
-                false => ABSENCE,
+            let patience = if is_split && subscribers::prefix_in(name).is_none() {
+                SPLIT_RECEIVER_TIMEOUT
+            } else {
+                ABSENCE
             };
             if may_end && absence.waited >= patience + MIN_WAIT_STEP {
                 earlier.0.remove(&absence.key);
@@ -217,10 +219,16 @@ impl Receivers {
         // that it was already asked for. A subscriber's prefix can be wider than what the edge may
         // publish.
         let awaited = Prefixes::from_iter(self.absent_subscribers()).and(&prefixes_in(&self.told));
-        let all = self.present.keys().chain(self.absent.keys());
-        let new = BTreeSet::from_iter(all.chain(awaited.iter()).take(MAX_ITEMS).cloned());
-        let added = Vec::from_iter(new.difference(&self.told).cloned());
-        let removed = Vec::from_iter(self.told.difference(&new).cloned());
+        let new: BTreeSet<_> = self
+            .present
+            .keys()
+            .chain(self.absent.keys())
+            .chain(awaited.iter())
+            .take(MAX_ITEMS)
+            .cloned()
+            .collect();
+        let added: Vec<_> = new.difference(&self.told).cloned().collect();
+        let removed: Vec<_> = self.told.difference(&new).cloned().collect();
         self.told = new;
         (!added.is_empty() || !removed.is_empty()).then_some(Frame::Subscribe { added, removed })
     }
@@ -247,9 +255,11 @@ impl Receivers {
     }
 
     fn awaits_subscriber(&self, topic: &[u8]) -> bool {
-        let awaited = self.absent.iter().filter(|it| self.held < it.1.max_hold);
-        let mut prefixes = awaited.filter_map(|it| subscribers::prefix_in(it.0));
-        prefixes.any(|it| topic.starts_with(&it))
+        self.absent
+            .iter()
+            .filter(|it| self.held < it.1.max_hold)
+            .filter_map(|it| subscribers::prefix_in(it.0))
+            .any(|it| topic.starts_with(&it))
     }
 
     fn misses_subscriber(&self, topic: &[u8]) -> bool {
@@ -262,6 +272,9 @@ impl Receivers {
 }
 
 fn prefixes_in(demand: &BTreeSet<Bytes>) -> Prefixes {
-    let prefixes = demand.iter().filter(|it| !is_reserved(it));
-    prefixes.cloned().collect()
+    demand
+        .iter()
+        .filter(|it| !is_reserved(it))
+        .cloned()
+        .collect()
 }

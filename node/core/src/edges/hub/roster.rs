@@ -64,8 +64,11 @@ impl Roster {
 
     /// The names that several edges use at the same time.
     pub(crate) fn shared_names(&self) -> Vec<String> {
-        let shared = self.edges.iter().filter(|it| it.1.was_shared);
-        shared.map(|it| it.1.edge.name.clone()).collect()
+        self.edges
+            .iter()
+            .filter(|it| it.1.was_shared)
+            .map(|it| it.1.edge.name.clone())
+            .collect()
     }
 
     pub(in crate::edges) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
@@ -197,10 +200,14 @@ impl Roster {
     }
 
     pub(super) fn forget(&mut self, context: &mut Context<'_>, name: &str) -> usize {
-        let offline = self.edges.iter().filter(|(key, row)| {
-            key.0 == name && !row.is_heard(context.base) && !self.presence.is_connected(key)
-        });
-        let offline = Vec::from_iter(offline.map(|it| it.0.clone()));
+        let offline: Vec<_> = self
+            .edges
+            .iter()
+            .filter(|(key, row)| {
+                key.0 == name && !row.is_heard(context.base) && !self.presence.is_connected(key)
+            })
+            .map(|it| it.0.clone())
+            .collect();
         offline.iter().for_each(|it| self.remove(context, it));
         offline.len()
     }
@@ -220,10 +227,11 @@ impl Roster {
         self.report_changes(context);
         self.revision += u64::from(self.edges.values().any(|it| it.until <= context.now));
         self.edges.retain(|_, it| context.now < it.until);
-        let changed = std::mem::take(&mut self.changed)
+        let changed: Vec<_> = std::mem::take(&mut self.changed)
             .into_iter()
-            .filter_map(|it| self.edges.get(&it));
-        let changed = Vec::from_iter(changed.map(|it| it.current(context.base)));
+            .filter_map(|it| self.edges.get(&it))
+            .map(|it| it.current(context.base))
+            .collect();
         if !changed.is_empty() {
             context.broadcast(&Notice::Edges(changed));
         }

@@ -53,7 +53,7 @@ impl Spreading {
         let mesh = base.mesh();
         let now = base.context.now;
         let name_of = |node: Instance| Some((node, base.sessions().by_instance(node)?.name()));
-        let names = BTreeMap::from_iter(mesh.current().filter_map(name_of));
+        let names: BTreeMap<_, _> = mesh.current().filter_map(name_of).collect();
 
         let with_edges = names.iter().filter(|it| counts.contains_key(it.0));
         for (_, name) in with_edges {
@@ -68,18 +68,26 @@ impl Spreading {
         }
 
         // An edge could land at an entry node that is cut off from this one.
-        let entries = names.iter().filter(|it| self.entries.contains(it.1));
-        let entries = Vec::from_iter(entries.map(|it| *it.0));
+        let entries: Vec<_> = names
+            .iter()
+            .filter(|it| self.entries.contains(it.1))
+            .map(|it| *it.0)
+            .collect();
         let is_unfit = |it: &Instance| mesh.is_peer_draining(*it) || mesh.is_cut_off_from(*it);
-        let live = BTreeSet::from_iter(entries.iter().copied().filter(|it| mesh.is_live(*it)));
+        let live: BTreeSet<_> = entries
+            .iter()
+            .copied()
+            .filter(|it| mesh.is_live(*it))
+            .collect();
         let is_unsettled = entries.iter().any(is_unfit)
             || mesh.coverage() != Coverage::Complete
             || mesh.was_paused();
         let is_known = |name: &String| self.entries.contains(name) || self.scouted.contains(name);
-        let unscouted = names
+        let unscouted: Vec<_> = names
             .iter()
-            .filter(|it| mesh.is_live(*it.0) && !is_known(it.1));
-        let unscouted = Vec::from_iter(unscouted.map(|it| it.1.clone()));
+            .filter(|it| mesh.is_live(*it.0) && !is_known(it.1))
+            .map(|it| it.1.clone())
+            .collect();
         let has_newcomer = unscouted.len() > self.unscouted.len();
         self.unscouted = unscouted;
 
@@ -106,14 +114,15 @@ impl Spreading {
     /// How many of its `own` edges this node should give up. Small differences are left alone.
     fn surplus(&self, own: usize, counts: &BTreeMap<Instance, usize>) -> usize {
         let count_at = |node| counts.get(node).copied().unwrap_or(0);
-        let others = Vec::from_iter(self.live_entries.iter().map(count_at));
+        let others: Vec<_> = self.live_entries.iter().map(count_at).collect();
         let share = (own + others.iter().sum::<usize>()).div_ceil(others.len() + 1);
 
         let has_too_many = 4 * own > 5 * share;
         let has_any_too_few = others.iter().any(|it| 4 * it < 3 * share);
-        match has_too_many || has_any_too_few {
-            true => own.saturating_sub(share),
-            false => 0,
+        if has_too_many || has_any_too_few {
+            own.saturating_sub(share)
+        } else {
+            0
         }
     }
 }
@@ -135,7 +144,11 @@ impl Hub {
             return;
         }
         let is_staying = |it: &Connection| it.edge.is_some() && it.departure == Departure::Untold;
-        let staying = Vec::from_iter(self.connections.iter().filter(|it| is_staying(it.1)));
+        let staying: Vec<_> = self
+            .connections
+            .iter()
+            .filter(|it| is_staying(it.1))
+            .collect();
         let scouts = self.spreading.take_scouts(context.base, staying.len());
         let surplus = self.spreading.surplus(staying.len(), &counts).max(scouts);
         if surplus == 0 {

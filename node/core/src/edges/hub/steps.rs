@@ -106,9 +106,11 @@ impl Hub {
                 self.open(context, client, Owner { session: id, rule }, kind)?;
             }
             (Step::CloseFrom(first), _) if first <= id.1 => {
-                let sessions = self.sessions.range((id.0, first)..=id);
-                let own = sessions.filter(|it| it.1.owner().rule == rule);
-                for id in Vec::from_iter(own.map(|it| *it.0)) {
+                let own = self
+                    .sessions
+                    .range((id.0, first)..=id)
+                    .filter(|it| it.1.owner().rule == rule);
+                for id in own.map(|it| *it.0).collect::<Vec<_>>() {
                     self.end(context, id);
                 }
             }

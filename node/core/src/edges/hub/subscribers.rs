@@ -79,7 +79,7 @@ impl Subscribers {
         let own = context.base.router().awaited_subscriptions();
         let own = shortest(own.filter(|it| is_awaited(it, rules)));
         if self.shared.as_ref().is_none_or(|it| *it != own) {
-            let own = Vec::from_iter(own.into_iter().map(Bytes::copy_from_slice));
+            let own: Vec<_> = own.into_iter().map(Bytes::copy_from_slice).collect();
             context.broadcast(&Notice::Subscribers(own.clone()));
             self.shared = Some(own);
         }
@@ -104,8 +104,9 @@ impl Subscribers {
 /// Encodes subscribers' prefixes as entries of the demand for an edge. If there are more than
 /// [`MAX_SUBSCRIBERS`], only the shortest are taken.
 pub(super) fn names<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = Bytes> {
-    let listed = shortest(prefixes).into_iter();
-    listed.map(|it| [MARK, it].concat().into())
+    shortest(prefixes)
+        .into_iter()
+        .map(|it| [MARK, it].concat().into())
 }
 
 /// If this entry of the hub's demand stands for a subscriber, returns the subscriber's prefix.
@@ -126,8 +127,13 @@ fn is_awaited(prefix: &[u8], rules: &HubRules) -> bool {
 }
 
 fn shortest<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> Vec<&'a [u8]> {
-    let all = BTreeSet::from_iter(prefixes.map(rank)).into_iter();
-    all.take(MAX_SUBSCRIBERS).map(|it| it.1).collect()
+    prefixes
+        .map(rank)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .take(MAX_SUBSCRIBERS)
+        .map(|it| it.1)
+        .collect()
 }
 
 fn rank(prefix: &[u8]) -> (usize, &[u8]) {
@@ -150,7 +156,7 @@ mod tests {
 
     #[test]
     fn one_that_a_full_list_has_no_room_for_has_not_left() {
-        let all = Vec::from_iter((1000..2000).map(|it| it.to_string()));
+        let all: Vec<_> = (1000..2000).map(|it| it.to_string()).collect();
         let demand = names(all.iter().map(String::as_bytes)).collect();
         assert!(would_list(&demand, b"$zmesh.sub 999"));
         assert!(!would_list(&demand, b"$zmesh.sub 1256"));

@@ -280,8 +280,9 @@ impl HubValues {
                 if start < range.start {
                     stream.send(&Frame::Messages(chunk.slice(start..range.start)));
                 }
-                own.into_iter()
-                    .for_each(|id| stream.send(&Frame::Echo(*id)));
+                if let Some(id) = own {
+                    stream.send(&Frame::Echo(*id));
+                }
                 start = range.end;
             }
         }

@@ -29,8 +29,10 @@ pub(crate) struct Waits {
 impl Waits {
     pub(crate) fn of(&self, edge: &KnownEdge, now: Time) -> Vec<Wait> {
         let report = self.edges.get(&(edge.name.clone(), edge.client.clone()));
-        let all = report.filter(|it| it.0 == edge.instance).into_iter();
-        let all = all.flat_map(|it| it.1.read(now));
+        let all = report
+            .filter(|it| it.0 == edge.instance)
+            .into_iter()
+            .flat_map(|it| it.1.read(now));
         if edge.is_online {
             return all.collect();
         }
@@ -46,9 +48,10 @@ impl Waits {
 
     pub(super) fn handle_member(&mut self, all: Vec<EdgeWaits>, now: Time) {
         for EdgeWaits { key, node, waits } in all {
-            match waits.is_empty() {
-                true => _ = self.edges.remove(&key),
-                false => _ = self.edges.insert(key, (node, Report::new(waits, now))),
+            if waits.is_empty() {
+                _ = self.edges.remove(&key)
+            } else {
+                _ = self.edges.insert(key, (node, Report::new(waits, now)))
             }
         }
     }
@@ -57,12 +60,16 @@ impl Waits {
     pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
         let me = context.base.mesh().me().0;
         let now = context.now;
-        let own = self.edges.iter().filter(|it| it.1.0 == me);
-        let own = Vec::from_iter(own.map(|(key, known)| EdgeWaits {
-            key: key.clone(),
-            node: me,
-            waits: known.1.read(now).collect(),
-        }));
+        let own: Vec<_> = self
+            .edges
+            .iter()
+            .filter(|it| it.1.0 == me)
+            .map(|(key, known)| EdgeWaits {
+                key: key.clone(),
+                node: me,
+                waits: known.1.read(now).collect(),
+            })
+            .collect();
         if !own.is_empty() {
             let notice = Notice::EdgeWaits(own);
             context.common.members.send(context.base, peer, notice);
@@ -116,7 +123,7 @@ impl Hub {
                 continue;
             };
             let sample = |id| self.sessions.get_mut(id)?.sample(context.base, now);
-            let mut all = Vec::from_iter(connection.sessions.iter().filter_map(sample));
+            let mut all: Vec<_> = connection.sessions.iter().filter_map(sample).collect();
             let (theirs, told) = waits.connections.entry(*client).or_default();
             if connection.protocol >= 2
                 && let Some(news) = told.update(all.clone(), now)

@@ -22,9 +22,10 @@ impl Absences {
     /// have made new replicas of it.
     pub fn copies_of(&self, mesh: &Mesh, node: Instance) -> Copies {
         let Some(process) = self.processes.get(&node) else {
-            return match self.accepted.contains(&node) {
-                true => Copies::Replaced,
-                false => Copies::Unknown,
+            return if self.accepted.contains(&node) {
+                Copies::Replaced
+            } else {
+                Copies::Unknown
             };
         };
 

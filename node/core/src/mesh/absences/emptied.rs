@@ -86,11 +86,15 @@ impl Absences {
 
     /// Updates the list of members whose data is gone, and returns the names that are new in it.
     pub(crate) fn review_emptied(&mut self, mesh: &Mesh) -> Vec<String> {
-        let lost = self.processes.values().filter(|process| {
-            matches!(process.cut, Cut::Lost(_))
-                || process.away.is_some() && self.is_lost_in_memory(&process.record)
-        });
-        let names = BTreeSet::from_iter(lost.map(|it| it.record.name().to_owned()));
+        let names: BTreeSet<_> = self
+            .processes
+            .values()
+            .filter(|process| {
+                matches!(process.cut, Cut::Lost(_))
+                    || process.away.is_some() && self.is_lost_in_memory(&process.record)
+            })
+            .map(|it| it.record.name().to_owned())
+            .collect();
         let before = std::mem::replace(&mut self.emptied, names);
         // Report no new losses while this node drains. If the whole mesh stops, each node already
         // reports the loss of its own data at the end of its drain.
@@ -101,7 +105,11 @@ impl Absences {
     /// Updates which processes may have acked data alone, and tells `mesh` of those that have lost
     /// their data.
     pub(super) fn follow_cuts(&mut self, mesh: &mut Mesh, now: Time) {
-        let cuts = Vec::from_iter(self.processes.values().map(|it| self.cut_of(mesh, it, now)));
+        let cuts: Vec<_> = self
+            .processes
+            .values()
+            .map(|it| self.cut_of(mesh, it, now))
+            .collect();
         let mut newly_lost = Vec::new();
         for (process, cut) in self.processes.values_mut().zip(cuts) {
             if let Cut::Lost(at) = cut {
@@ -127,12 +135,16 @@ impl Absences {
 
     fn follow_successions(&mut self, mesh: &mut Mesh, newly_lost: &[String], now: Time) {
         let live = self.live().map(|it| &it.record);
-        let successors = live.filter(|it| newly_lost.contains(&it.statement.name));
-        let successors = Vec::from_iter(successors.map(|it| it.process));
+        let successors: Vec<_> = live
+            .filter(|it| newly_lost.contains(&it.statement.name))
+            .map(|it| it.process)
+            .collect();
 
         let succession = &mut self.succession;
         succession.peers.extend(successors);
-        (succession.peers).retain(|it| self.processes.contains_key(it));
+        succession
+            .peers
+            .retain(|it| self.processes.contains_key(it));
         let started_at = *succession.started_at.get_or_insert(now);
         if succession.follows_loss {
             mesh.note_loss(now - started_at, now);
@@ -160,7 +172,7 @@ impl Absences {
         };
 
         let lost = self.processes.values().filter(is_lost);
-        let names = BTreeSet::from_iter(lost.clone().map(|it| it.record.name()));
+        let names: BTreeSet<_> = lost.clone().map(|it| it.record.name()).collect();
         if names.len() > usize::from(mesh.needs_replica())
             && let Some(age) = lost.map(|it| it.age(now)).min()
         {

@@ -71,8 +71,11 @@ impl Absences {
     /// `None` until this node has first stated who has its copies.
     pub(crate) fn attestation_for(&self, peer: Instance) -> Option<Attestation> {
         let name = self.processes.get(&peer).map_or("", |it| it.record.name());
-        let retired = self.evidence.retired.iter();
-        let retired = retired.filter(|it| name.is_empty() || it.0 == name);
+        let retired = self
+            .evidence
+            .retired
+            .iter()
+            .filter(|it| name.is_empty() || it.0 == name);
         let mut lineage = self.evidence.lineage.clone();
         lineage.retain(|it| name.is_empty() || it == name);
 

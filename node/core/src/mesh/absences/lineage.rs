@@ -47,8 +47,10 @@ impl Lineage {
 
     /// The members whose folders are reported as outdated, until an operator accepts the loss.
     pub(super) fn outdated(&self) -> impl Iterator<Item = &String> {
-        let all = self.met.iter();
-        all.filter(|it| *it.1 == OUTDATED).map(|it| it.0)
+        self.met
+            .iter()
+            .filter(|it| *it.1 == OUTDATED)
+            .map(|it| it.0)
     }
 
     fn is_outdated(&self, name: &str) -> bool {

@@ -33,8 +33,10 @@ impl Absences {
 
     /// Notes the live peers that have told this node their groups.
     pub(crate) fn note_met(&mut self, has_told: impl Fn(Instance) -> bool) {
-        let met = self.processes.iter();
-        let met = met.filter(|(id, it)| it.away.is_none() && it.is_listed && has_told(**id));
+        let met = self
+            .processes
+            .iter()
+            .filter(|(id, it)| it.away.is_none() && it.is_listed && has_told(**id));
         let room = MAX_REMEMBERED.saturating_sub(self.met.len());
         let names = met.map(|(_, it)| it.record.name().to_owned());
         self.met.extend(names.take(room));
@@ -42,12 +44,17 @@ impl Absences {
 
     /// Leaves out the peers that may have run without this node, and that it has not met yet.
     pub(crate) fn acquaintances(&self) -> BTreeMap<Instance, Acquaintance> {
-        let of = |process: &Process| match self.met.contains(process.record.name()) {
-            true => Some(Acquaintance::Met),
-            false => (process.is_listed && !process.was_running).then_some(Acquaintance::Starting),
+        let of = |process: &Process| {
+            if self.met.contains(process.record.name()) {
+                Some(Acquaintance::Met)
+            } else {
+                (process.is_listed && !process.was_running).then_some(Acquaintance::Starting)
+            }
         };
-        let all = self.processes.iter();
-        all.filter_map(|(id, it)| Some((*id, of(it)?))).collect()
+        self.processes
+            .iter()
+            .filter_map(|(id, it)| Some((*id, of(it)?)))
+            .collect()
     }
 
     /// Whether several live peers have run without this node and without stored data, and have

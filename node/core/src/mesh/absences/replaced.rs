@@ -52,8 +52,12 @@ impl Absences {
     /// The members that have lately returned with a new data folder after a restart of the whole
     /// mesh. Their former folders may have had data that no other disk has.
     pub fn replaced(&self) -> Vec<String> {
-        let named = self.replaced.named.values().flatten();
-        named.map(|it| it.0.clone()).collect()
+        self.replaced
+            .named
+            .values()
+            .flatten()
+            .map(|it| it.0.clone())
+            .collect()
     }
 
     /// The members that have returned with outdated folders, if they are several. The list outlasts

@@ -57,9 +57,11 @@ impl Absences {
     /// peers. Reads still wait for members that have returned, until their disks are merged.
     fn withdraw_records(&mut self) {
         self.unmet.clear();
-        let intact = self.live().map(|it| &it.record.statement);
-        let intact = intact.filter(|it| it.stored == Stored::Intact);
-        let returned = Vec::from_iter(intact.map(|it| it.name.clone()));
+        let intact = self
+            .live()
+            .map(|it| &it.record.statement)
+            .filter(|it| it.stored == Stored::Intact);
+        let returned: Vec<_> = intact.map(|it| it.name.clone()).collect();
         for (id, it) in &mut self.processes {
             let statement = &mut it.record.statement;
             if *id == remembered_process(&statement.name, self.drained_predecessor)

@@ -47,8 +47,8 @@ impl Roster {
     }
 
     pub(super) fn to_list(&self) -> Vec<(String, Option<Instance>)> {
-        let members = self.members.iter();
-        members
+        self.members
+            .iter()
             .map(|(name, it)| (name.clone(), it.process))
             .collect()
     }

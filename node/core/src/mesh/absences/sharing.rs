@@ -39,10 +39,13 @@ impl Absences {
         let mut own = Record::unknown(mesh.me);
         own.statement = self.own.statement().clone();
         let own = (self.own.shared > told.unwrap_or(0)).then_some((own, 0));
-        let others = self.processes.values().filter(|it| it.away.is_some());
-        let others = others.filter(|it| told.is_none() || it.shared > told);
-        let others = others.map(|it| (it.record.clone(), it.age(now).as_millis() as u64));
-        Some(Vec::from_iter(own.into_iter().chain(others))).filter(|it| !it.is_empty())
+        let others = self
+            .processes
+            .values()
+            .filter(|it| it.away.is_some())
+            .filter(|it| told.is_none() || it.shared > told)
+            .map(|it| (it.record.clone(), it.age(now).as_millis() as u64));
+        Some(own.into_iter().chain(others).collect::<Vec<_>>()).filter(|it| !it.is_empty())
     }
 
     pub(crate) fn handle_records(
@@ -138,7 +141,9 @@ impl Absences {
         // wait for them again. Skip this if this node drained in its last run. It may then cancel
         // its own wait for these members, so the other nodes must still wait themselves.
         if self.drained_predecessor.is_none() {
-            names.iter().for_each(|it| self.roster.note(it, None, now));
+            for name in names.iter() {
+                self.roster.note(name, None, now);
+            }
         }
     }
 
@@ -159,8 +164,11 @@ impl Absences {
         self.unmet = missing.iter().cloned().collect();
         let live = self.live().map(|it| &it.record.statement);
         let emptied = live.filter(|it| it.stored != Stored::Intact && names.contains(&it.name));
-        let all = emptied.map(|it| &it.name).chain(missing);
-        let mut all = Vec::from_iter(all.map(|it| (it.clone(), disks.contains(it))));
+        let mut all: Vec<_> = emptied
+            .map(|it| &it.name)
+            .chain(missing)
+            .map(|it| (it.clone(), disks.contains(it)))
+            .collect();
         // Add this node itself if its disk has lost data. A new data folder does not count, because
         // it cannot tell whether an earlier folder had any data.
         let has_lost_data = matches!(self.own.stored(), Stored::Empty | Stored::Lost);

@@ -125,8 +125,11 @@ impl Own {
                 .unwrap_or(awake + DATA_LOST_AFTER)
         };
         self.overdue = all.into_iter().map(|it| (it, until(it))).collect();
-        let awaited = self.overdue.iter().filter(|it| awake < *it.1);
-        awaited.map(|it| *it.0).collect()
+        self.overdue
+            .iter()
+            .filter(|it| awake < *it.1)
+            .map(|it| *it.0)
+            .collect()
     }
 
     /// Notes whether this node may have data without a replica, because it has been alone. If it is
@@ -195,10 +198,12 @@ impl Absences {
             reach,
             is_empty,
         } = mesh.placement();
-        let away = self.processes.iter().filter(|it| it.1.away.is_some());
-        let away = away.filter(|it| !it.1.record.statement.is_drained);
-        let (released, unreleased): (Vec<_>, Vec<_>) =
-            away.partition(|(id, it)| !it.was_live || old.released.contains(id));
+        let (released, unreleased): (Vec<_>, Vec<_>) = self
+            .processes
+            .iter()
+            .filter(|it| it.1.away.is_some())
+            .filter(|it| !it.1.record.statement.is_drained)
+            .partition(|(id, it)| !it.was_live || old.released.contains(id));
         let mut new = Statement {
             version: old.version,
             name: old.name.clone(),

@@ -22,7 +22,9 @@ impl Absences {
         // Remember a member's last met process also if this node tracks any process of that member.
         // `keeps` can miss the member, because a new process can link before gossip lists it.
         let has_run = |name: &str| self.processes.values().any(|it| it.record.name() == name);
-        (self.evidence.lineage).forget_others(|it| keeps(it) || has_run(it));
+        self.evidence
+            .lineage
+            .forget_others(|it| keeps(it) || has_run(it));
     }
 
     /// Decides for which members this node vouches that other disks have all their acked data.
@@ -37,15 +39,21 @@ impl Absences {
             return attestation;
         }
 
-        let open = self.away().filter(|it| self.is_open(it));
-        let open = BTreeSet::from_iter(open.map(|it| it.name().to_owned()));
+        let open: BTreeSet<_> = self
+            .away()
+            .filter(|it| self.is_open(it))
+            .map(|it| it.name().to_owned())
+            .collect();
         let mut vouched = std::mem::take(&mut self.evidence.vouched);
         if self.misses_nothing(mesh) {
             let new = self.live().filter(|process| {
                 let name = process.record.name();
                 !vouched.contains(name) && !open.contains(name) && self.is_replicated(process)
             });
-            vouched.extend(Vec::from_iter(new.map(|it| it.record.name().to_owned())));
+            vouched.extend(
+                new.map(|it| it.record.name().to_owned())
+                    .collect::<Vec<_>>(),
+            );
         }
 
         for it in self.processes.values() {
@@ -123,8 +131,12 @@ impl Absences {
     /// The decision is never checked again. A later check would wrongly fail, because the data of a
     /// restarted node counts as having no replica until its disk is merged.
     pub(super) fn cover(&mut self) {
-        let mut names = self.own.attested.vouches.keys();
-        let covered = names.find(|it| self.is_vouched_by_all(it) && self.is_only_absent(it));
+        let covered = self
+            .own
+            .attested
+            .vouches
+            .keys()
+            .find(|it| self.is_vouched_by_all(it) && self.is_only_absent(it));
         for it in self.processes.values_mut().filter(|it| it.away.is_some()) {
             if covered.is_some_and(|name| name == it.record.name()) && it.record.fate.cover() {
                 it.share(&mut self.changes);

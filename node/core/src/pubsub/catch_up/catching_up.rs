@@ -144,8 +144,9 @@ impl CatchingUp {
     /// Schedules the unanswered requests for last values to `node` to be sent again. A new session
     /// to or from that node begins, so the requests or their answers may be lost.
     pub(crate) fn handle_session(&mut self, node: Instance) {
-        let readings = self.clients.values_mut().flatten();
-        readings.for_each(|(_, it)| it.reader.handle_session(node));
+        for (_, it) in self.clients.values_mut().flatten() {
+            it.reader.handle_session(node);
+        }
     }
 
     /// Whether a client's subscription to `topic` waits for the last values of `partition`,
@@ -154,8 +155,9 @@ impl CatchingUp {
         let Some(readings) = self.clients.get(&client) else {
             return false;
         };
-        let mut readings = prefixes_of(topic).filter_map(|prefix| readings.get(prefix));
-        readings.any(|it| it.is_again && it.reader.pending.contains(partition))
+        prefixes_of(topic)
+            .filter_map(|prefix| readings.get(prefix))
+            .any(|it| it.is_again && it.reader.pending.contains(partition))
     }
 
     /// Whether any of a client's subscriptions that match `topic` has received the last values of
@@ -190,9 +192,14 @@ pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(
         stand_by(context, client);
     } else if !context.clients.stands_by(client) {
         let readings = context.catching_up.clients.get(&client);
-        let waiting = readings.into_iter().flatten().filter(|it| !it.1.is_ready);
-        let ready = waiting.map(|it| it.0).filter(|it| is_ready(it));
-        let ready: Vec<Vec<u8>> = ready.cloned().collect();
+        let ready: Vec<Vec<u8>> = readings
+            .into_iter()
+            .flatten()
+            .filter(|it| !it.1.is_ready)
+            .map(|it| it.0)
+            .filter(|it| is_ready(it))
+            .cloned()
+            .collect();
         ready.iter().for_each(|it| start(context, client, it));
     }
 }
@@ -262,7 +269,9 @@ pub(super) fn repeat(context: &mut Context, client: ClientId, prefixes: &BTreeSe
         .catching_up
         .clients
         .insert(client, readings.collect());
-    prefixes.iter().for_each(|it| start(context, client, it));
+    for prefix in prefixes.iter() {
+        start(context, client, prefix);
+    }
 }
 
 /// Whether a client is a watcher that gets newly published messages in the middle of its snapshot.
@@ -316,9 +325,10 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
         return;
     };
 
-    let kind = match context.snapshots.is_watcher(client) {
-        true => FetchKind::Snapshot,
-        false => FetchKind::Subscription,
+    let kind = if context.snapshots.is_watcher(client) {
+        FetchKind::Snapshot
+    } else {
+        FetchKind::Subscription
     };
     let range = only.map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
     let readings = readings.range_mut::<[u8], _>(range);
@@ -343,10 +353,14 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
 /// subscriptions still lack.
 pub(crate) fn handle_ring(context: &mut Context) {
     let members = context.peers.members();
-    let live = members.filter(|it| it.state().standing() == Standing::Alive);
-    let live = live.map(|it| it.instance()).chain([context.me]).collect();
-    let readings = context.catching_up.clients.values_mut().flatten();
-    readings.for_each(|(_, it)| it.reader.handle_ring(&live));
+    let live = members
+        .filter(|it| it.state().standing() == Standing::Alive)
+        .map(|it| it.instance())
+        .chain([context.me])
+        .collect();
+    for (_, it) in context.catching_up.clients.values_mut().flatten() {
+        it.reader.handle_ring(&live);
+    }
     retry(context);
 }
 
@@ -359,9 +373,9 @@ pub(crate) fn retry(context: &mut Context) {
         reading.is_some_and(|it| it.reader.is_waiting_for(*id))
     });
     let clients: Vec<ClientId> = clients.keys().copied().collect();
-    clients
-        .into_iter()
-        .for_each(|client| ask(context, client, None));
+    for client in clients {
+        ask(context, client, None);
+    }
 }
 
 /// Whether a client already gets the message at index `at` of `topic` through a subscription other
@@ -398,9 +412,12 @@ pub(crate) fn has_read_except(
     except: Option<&[u8]>,
 ) -> bool {
     let subscribes = |it: &[u8]| Some(it) != except && context.clients.subscribes(client, it);
-    match context.catching_up.contains(client) {
-        true => (context.catching_up).has_read(client, partition, topic, subscribes),
-        false => except.is_none() || prefixes_of(topic).any(subscribes),
+    if context.catching_up.contains(client) {
+        context
+            .catching_up
+            .has_read(client, partition, topic, subscribes)
+    } else {
+        except.is_none() || prefixes_of(topic).any(subscribes)
     }
 }
 

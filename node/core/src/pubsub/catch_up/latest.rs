@@ -226,8 +226,10 @@ impl Latest {
 
     /// The topics whose names begin with `prefix`, each with the value that subscribers have.
     pub(crate) fn with_prefix(&self, prefix: &[u8]) -> impl Iterator<Item = (&[u8], &Value)> {
-        let names = self.names.range::<[u8], _>((Included(prefix), Unbounded));
-        let topics = names.map(|name| (&name[..], &self.topics[name]));
+        let topics = self
+            .names
+            .range::<[u8], _>((Included(prefix), Unbounded))
+            .map(|name| (&name[..], &self.topics[name]));
         topics.take_while(move |(name, _)| name.starts_with(prefix))
     }
 
@@ -238,17 +240,19 @@ impl Latest {
         partition: PartitionId,
         prefix: &[u8],
     ) -> impl Iterator<Item = &[u8]> {
-        let names = self.by_partition.range((partition, prefix.into())..);
-        let names = names.take_while(move |it| it.0 == partition && it.1.starts_with(prefix));
-        names.map(|it| &it.1[..])
+        self.by_partition
+            .range((partition, prefix.into())..)
+            .take_while(move |it| it.0 == partition && it.1.starts_with(prefix))
+            .map(|it| &it.1[..])
     }
 
     /// Builds a message that tells subscribers that a topic is deleted. It has one frame if the
     /// topic's last value had one, and two frames otherwise.
     pub(crate) fn deletion_of(&self, name: &[u8]) -> Vec<u8> {
-        match self.get(name).is_some_and(|it| it.is_one_frame) {
-            true => message(&[&[name, b" "].concat()]),
-            false => message(&[name, b""]),
+        if self.get(name).is_some_and(|it| it.is_one_frame) {
+            message(&[&[name, b" "].concat()])
+        } else {
+            message(&[name, b""])
         }
     }
 

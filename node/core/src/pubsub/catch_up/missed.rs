@@ -268,8 +268,10 @@ impl Missed {
     /// of it may wait in the subscriber's queue, whose front is at position `start`.
     pub(crate) fn settle(&mut self, partition: PartitionId, start: u64) {
         self.whole.remove(partition);
-        let topics = self.topics.range(keys_of(partition));
-        let open = topics.filter(|(_, gap)| gap.is_open(start));
+        let open = self
+            .topics
+            .range(keys_of(partition))
+            .filter(|(_, gap)| gap.is_open(start));
         for key in open.map(|(key, _)| *key).collect::<Vec<Key>>() {
             self.remove(key);
         }
@@ -279,8 +281,10 @@ impl Missed {
     /// `most` bytes of its missed values. `start` is the position of the front of its queue.
     pub(crate) fn next_partitions(&mut self, start: u64, most: usize) -> PartitionSet {
         let from = std::mem::take(&mut self.next);
-        let later = self.topics.range((from, Digest::MIN)..);
-        let topics = later.chain(self.topics.range(..(from, Digest::MIN)));
+        let topics = self
+            .topics
+            .range((from, Digest::MIN)..)
+            .chain(self.topics.range(..(from, Digest::MIN)));
         let mut chosen = PartitionSet::default();
         let mut bytes = 0;
         let mut last = None;
@@ -296,8 +300,11 @@ impl Missed {
             }
         }
 
-        let later = self.whole.iter().filter(|it| *it >= from);
-        let whole = later.chain(self.whole.iter().take_while(|it| *it < from));
+        let whole = self
+            .whole
+            .iter()
+            .filter(|it| *it >= from)
+            .chain(self.whole.iter().take_while(|it| *it < from));
         for partition in whole.take(WHOLE_AT_ONCE) {
             chosen.insert(partition);
             self.next = partition.wrapping_next();

@@ -91,8 +91,10 @@ impl Reader {
             (node, fetch)
         };
 
-        let allowed = to.into_iter().filter(|node| may_ask(*node));
-        allowed.map(ask).collect()
+        to.into_iter()
+            .filter(|node| may_ask(*node))
+            .map(ask)
+            .collect()
     }
 
     /// Whether this reader has sent any request.

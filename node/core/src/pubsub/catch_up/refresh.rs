@@ -228,11 +228,12 @@ pub(crate) fn narrow(context: &mut Context) {
 
 /// The prefixes that this node's clients subscribe to, except those of system topics and groups.
 fn subscriptions(context: &Context) -> impl Iterator<Item = &[u8]> {
-    let clients = context.clients.values();
-    let prefixes = clients
+    context
+        .clients
+        .values()
         .flat_map(|it| it.subscribed().prefixes())
-        .map(Vec::as_slice);
-    prefixes.filter(|it| !is_reserved(it))
+        .map(Vec::as_slice)
+        .filter(|it| !is_reserved(it))
 }
 
 /// Tells all nodes which partitions a merge has changed here. Also asks the owners for the last
@@ -250,8 +251,7 @@ pub(crate) fn handle_tick(context: &mut Context) {
         refresh.retry_at = context.now + STALE_PAGE_RETRY_EVERY;
     }
 
-    let clients = context.clients.iter_mut();
-    let behind = clients.filter_map(|(id, client)| {
+    let behind = context.clients.iter_mut().filter_map(|(id, client)| {
         if !context.catching_up.contains(*id) {
             client.missed_mut().forget_written();
         }
@@ -330,15 +330,20 @@ fn choose(context: &mut Context, id: ClientId) -> bool {
 /// values. Each owner has at most one open request, which is repeated if it times out.
 fn ask(context: &mut Context) {
     let refresh = &context.refresh;
-    let mut wanted = match is_calm(context) {
-        true => refresh.unsure.clone(),
-        false => PartitionSet::default(),
+    let mut wanted = if is_calm(context) {
+        refresh.unsure.clone()
+    } else {
+        PartitionSet::default()
     };
-    let waiting = refresh.waiting.values().filter(|it| !it.was_full);
-    waiting.for_each(|it| wanted.extend(it.partitions.iter()));
+    refresh
+        .waiting
+        .values()
+        .filter(|it| !it.was_full)
+        .for_each(|it| wanted.extend(it.partitions.iter()));
 
-    let open = refresh.requests.values();
-    open.for_each(|it| wanted.extend(it.partitions.iter()));
+    for request in refresh.requests.values() {
+        wanted.extend(request.partitions.iter());
+    }
     if wanted.is_empty() || !context.has_joined {
         return;
     }

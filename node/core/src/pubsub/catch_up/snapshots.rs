@@ -81,8 +81,9 @@ impl Snapshots {
 
     /// The watchers without a complete snapshot.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = ClientId> {
-        let all = self.watchers.iter();
-        all.filter(|it| it.1.phase != Phase::Complete)
+        self.watchers
+            .iter()
+            .filter(|it| it.1.phase != Phase::Complete)
             .map(|it| *it.0)
     }
 
@@ -98,7 +99,13 @@ impl Snapshots {
 /// Begins the watchers' snapshots that are due. `is_ready` returns whether all nodes know a
 /// client's subscription to a prefix, so that its last values may be read.
 pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u8]) -> bool) {
-    for client in Vec::from_iter(context.snapshots.watchers.keys().copied()) {
+    for client in context
+        .snapshots
+        .watchers
+        .keys()
+        .copied()
+        .collect::<Vec<_>>()
+    {
         if !may_complete(context, client) {
             context.snapshots.doubt(client);
             continue;
@@ -139,7 +146,13 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
 /// without `notify-expiry`. Other watchers need none, because the module `refresh` sends them all
 /// changes at a lower cost.
 pub(crate) fn handle_ring(context: &mut Context) {
-    for client in Vec::from_iter(context.snapshots.watchers.keys().copied()) {
+    for client in context
+        .snapshots
+        .watchers
+        .keys()
+        .copied()
+        .collect::<Vec<_>>()
+    {
         if context.snapshots.phase(client) == Some(Phase::Complete)
             && prefixes(context, client).any(|it| context.orders.may_expire_silently(it))
         {
@@ -211,9 +224,10 @@ pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8
         .clients
         .get(client)
         .is_some_and(|it| it.queue().may_drop_notice());
-    match has_tenure && may_drop && unread_bytes(context, client) < MAX_UNREAD_BYTES {
-        true => queue(context, client, segment, None),
-        false => context.notify_client(client, segment),
+    if has_tenure && may_drop && unread_bytes(context, client) < MAX_UNREAD_BYTES {
+        queue(context, client, segment, None)
+    } else {
+        context.notify_client(client, segment)
     }
 }
 
@@ -241,9 +255,13 @@ pub(super) fn unread_bytes(context: &Context, client: ClientId) -> usize {
 
 /// The prefixes that a client subscribes to, except those of system topics and groups.
 pub(crate) fn prefixes(context: &Context, client: ClientId) -> impl Iterator<Item = &[u8]> {
-    let client = context.clients.get(client).into_iter();
-    let all = client.flat_map(|it| it.subscribed().prefixes());
-    all.map(Vec::as_slice).filter(|it| !is_reserved(it))
+    context
+        .clients
+        .get(client)
+        .into_iter()
+        .flat_map(|it| it.subscribed().prefixes())
+        .map(Vec::as_slice)
+        .filter(|it| !is_reserved(it))
 }
 
 fn prefixes_with_values(context: &Context, client: ClientId) -> BTreeSet<Vec<u8>> {

@@ -72,9 +72,10 @@ impl Orphan {
     pub(crate) fn absent(name: &[u8], announced: impl Fn(&[u8]) -> bool) -> Self {
         Self::Absent {
             name: name.into(),
-            departure: match announced(&Departure::Unsubscribed.mark(name)) {
-                true => Departure::Unsubscribed,
-                false => Departure::Disconnected,
+            departure: if announced(&Departure::Unsubscribed.mark(name)) {
+                Departure::Unsubscribed
+            } else {
+                Departure::Disconnected
             },
             has_credit: !is_nameless(name) && !announced(&no_credit_mark(name)),
         }
@@ -119,9 +120,10 @@ impl AbsentMembers {
     /// messages. Returns whether that has changed.
     pub(super) fn set_credit(&mut self, client: ClientId, name: &[u8], has_credit: bool) -> bool {
         let members = self.with_credit.entry(name.into()).or_default();
-        let is_changed = match has_credit {
-            true => members.insert(client),
-            false => members.remove(&client),
+        let is_changed = if has_credit {
+            members.insert(client)
+        } else {
+            members.remove(&client)
         };
         if members.is_empty() {
             self.with_credit.remove(name);
@@ -179,9 +181,10 @@ impl AbsentMembers {
                 .filter(|_| count == 1)
                 .map(|it| it.departure.mark(name)),
         );
-        let old = match new.is_empty() {
-            true => self.marks.remove(name),
-            false => self.marks.insert(name.into(), new.clone()),
+        let old = if new.is_empty() {
+            self.marks.remove(name)
+        } else {
+            self.marks.insert(name.into(), new.clone())
         };
         [old.unwrap_or_default(), new]
     }
@@ -208,15 +211,17 @@ impl AbsentMembers {
     /// `is_cut_off`, because it could not see them return at another node.
     pub(super) fn expired(&mut self, awake: Awake, is_cut_off: bool) -> Vec<(Vec<u8>, bool)> {
         let tick = awake.since(self.ticked_at.replace(awake).unwrap_or(awake));
-        let over = self.groups.iter_mut().filter_map(|(name, group)| {
-            if is_cut_off && group.has_credit {
-                group.suspended_for = MAX_ABSENCE_SUSPENSION.min(group.suspended_for + tick);
-            }
-            let time = absence_of(&self.rules, name, group.has_credit).unwrap_or(ABSENCE);
-            let end = *group.since.get_or_insert(awake) + time + group.suspended_for;
-            (end <= awake).then(|| (name.clone(), group.has_credit))
-        });
-        over.collect()
+        self.groups
+            .iter_mut()
+            .filter_map(|(name, group)| {
+                if is_cut_off && group.has_credit {
+                    group.suspended_for = MAX_ABSENCE_SUSPENSION.min(group.suspended_for + tick);
+                }
+                let time = absence_of(&self.rules, name, group.has_credit).unwrap_or(ABSENCE);
+                let end = *group.since.get_or_insert(awake) + time + group.suspended_for;
+                (end <= awake).then(|| (name.clone(), group.has_credit))
+            })
+            .collect()
     }
 }
 

@@ -89,11 +89,11 @@ impl ExpiredGroups {
             return changes;
         }
 
-        let lengths = BTreeSet::from_iter(nodes.beginning_with(GROUP).iter().map(Vec::len));
+        let lengths: BTreeSet<_> = nodes.beginning_with(GROUP).iter().map(Vec::len).collect();
         let mut room = MOST_EXPIRED.saturating_sub(self.missing().count());
         for (name, is_missing) in &mut self.names {
             let starts = lengths.range(..=name.len()).map(|end| &name[..*end]);
-            let covering = Vec::from_iter(starts.filter(|it| !nodes.ids_of(it).is_empty()));
+            let covering: Vec<_> = starts.filter(|it| !nodes.ids_of(it).is_empty()).collect();
             let was_missing = *is_missing;
             *is_missing |= covering.is_empty();
             if *is_missing && !was_missing {

@@ -90,10 +90,10 @@ impl Gaps {
             return Vec::new();
         }
         let marks = nodes.beginning_with(MISSED);
-        let marked = members
+        let all = members
             .iter()
-            .filter(|it| !marks.is_empty() && marks.binary_search(&missed_mark(it.0)).is_ok());
-        let all = marked.flat_map(|(name, clients)| clients.iter().map(|it| (*it, name.clone())));
+            .filter(|it| !marks.is_empty() && marks.binary_search(&missed_mark(it.0)).is_ok())
+            .flat_map(|(name, clients)| clients.iter().map(|it| (*it, name.clone())));
         let before = std::mem::replace(&mut self.told, all.collect());
         self.told.difference(&before).cloned().collect()
     }

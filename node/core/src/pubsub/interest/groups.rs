@@ -85,9 +85,10 @@ impl Groups {
 
     /// The work queues of the groups that match a topic.
     pub(crate) fn queues_of(&mut self, nodes: &PrefixIndex, topic: &[u8]) -> Vec<Bytes> {
-        match self.refresh(nodes) {
-            true => self.of(topic).cloned().collect(),
-            false => Vec::new(),
+        if self.refresh(nodes) {
+            self.of(topic).cloned().collect()
+        } else {
+            Vec::new()
         }
     }
 
@@ -99,10 +100,13 @@ impl Groups {
         self.refresh(nodes);
         let by_group = self.groups.chunk_by(|one, next| one == next);
         let has_several = by_group.flat_map(|it| std::iter::repeat_n(it.len() > 1, it.len()));
-        let queues = self.names.iter().zip(&self.departures).zip(has_several);
-        queues.filter_map(|((name, departure), has_several)| {
-            has_several.then_some((name, departure.is_none()))
-        })
+        self.names
+            .iter()
+            .zip(&self.departures)
+            .zip(has_several)
+            .filter_map(|((name, departure), has_several)| {
+                has_several.then_some((name, departure.is_none()))
+            })
     }
 
     /// Matches published messages against the groups. Returns one entry for each message and each
@@ -167,11 +171,14 @@ impl Groups {
 pub(crate) fn departure(nodes: &PrefixIndex, name: &[u8]) -> Option<Departure> {
     let all = [Departure::Disconnected, Departure::Unsubscribed];
     let [disconnected, unsubscribed] = all.map(|it| nodes.ids_of(&it.mark(name)));
-    let mut announcers = nodes.ids_of(name).iter();
-    let is_absent = announcers.all(|it| disconnected.contains(it) || unsubscribed.contains(it));
-    is_absent.then_some(match unsubscribed.is_empty() {
-        true => Departure::Disconnected,
-        false => Departure::Unsubscribed,
+    let is_absent = nodes
+        .ids_of(name)
+        .iter()
+        .all(|it| disconnected.contains(it) || unsubscribed.contains(it));
+    is_absent.then_some(if unsubscribed.is_empty() {
+        Departure::Disconnected
+    } else {
+        Departure::Unsubscribed
     })
 }
 

@@ -151,9 +151,11 @@ impl PrefixIndex {
 
     /// The prefixes that begin with these bytes, sorted.
     pub(crate) fn beginning_with(&self, bytes: &[u8]) -> Vec<Vec<u8>> {
-        let from = self.prefixes.range::<[u8], _>((Included(bytes), Unbounded));
-        let found = from.take_while(|(prefix, _)| prefix.starts_with(bytes));
-        found.map(|(prefix, _)| prefix.to_vec()).collect()
+        self.prefixes
+            .range::<[u8], _>((Included(bytes), Unbounded))
+            .take_while(|(prefix, _)| prefix.starts_with(bytes))
+            .map(|(prefix, _)| prefix.to_vec())
+            .collect()
     }
 
     /// Clears the cache of match results if it is full. That invalidates every [`SetId`], so call

@@ -340,6 +340,9 @@ fn share_of(context: &Context, client: ClientId) -> usize {
     let Some(name) = clients.get(client).and_then(|it| it.share()) else {
         return 0;
     };
-    let own = clients.values().filter(|it| it.share() == Some(name));
-    own.map(|it| it.subscribed().bytes()).sum()
+    clients
+        .values()
+        .filter(|it| it.share() == Some(name))
+        .map(|it| it.subscribed().bytes())
+        .sum()
 }

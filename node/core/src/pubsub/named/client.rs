@@ -100,9 +100,10 @@ impl NamedClient {
     /// Adopts `tenure`, which says which node may deliver to the client. If it names this node,
     /// adopts a newer tenure that names no node instead, so that another node can take over.
     pub(super) fn give_up(&mut self, tenure: Tenure, me: Instance) {
-        self.tenure = match tenure.node == Some(me) {
-            true => tenure.next(None),
-            false => tenure,
+        self.tenure = if tenure.node == Some(me) {
+            tenure.next(None)
+        } else {
+            tenure
         };
     }
 
@@ -161,8 +162,10 @@ impl NamedClient {
 
     /// The client's other nodes to which this node must send a report on the client's state.
     pub(super) fn due(&self) -> impl Iterator<Item = Instance> {
-        let due = self.others.iter().filter(|(_, other)| other.is_due);
-        due.map(|(node, _)| *node)
+        self.others
+            .iter()
+            .filter(|(_, other)| other.is_due)
+            .map(|(node, _)| *node)
     }
 
     pub(super) fn report_to_all(&mut self) {
@@ -199,8 +202,10 @@ impl NamedClient {
         let mut others = BTreeMap::new();
         for peer in context.peers.members().filter(here) {
             let epoch = peer.status().epoch;
-            let known = self.others.remove(&peer.instance());
-            let known = known.filter(|it| it.epoch == epoch);
+            let known = self
+                .others
+                .remove(&peer.instance())
+                .filter(|it| it.epoch == epoch);
             let other = known.unwrap_or(Other {
                 epoch,
                 reported: 0,
@@ -285,7 +290,9 @@ impl NamedClient {
             catching_up::read_again(context, self.client);
         }
 
-        let clock = (context.clock_start).saturating_add(context.now.as_nanos() as u64);
+        let clock = context
+            .clock_start
+            .saturating_add(context.now.as_nanos() as u64);
         if let Some(progress) = context.clients.progress_mut(self.client) {
             progress.forget_written();
             progress.begin_term(clock);
@@ -345,8 +352,10 @@ impl NamedClient {
             return self.recheck(now);
         }
         let has_gone = |node| context.peers.by_instance(node).is_none_or(is_out);
-        let mut others = self.others.iter();
-        let is_clear = others.all(|(node, other)| other.has_answered || has_gone(*node));
+        let is_clear = self
+            .others
+            .iter()
+            .all(|(node, other)| other.has_answered || has_gone(*node));
         let has_waited = |since: Time| now.saturating_sub(since) >= TAKEOVER_ANSWER_TIMEOUT;
         if is_clear || self.recheck_since.is_some_and(has_waited) {
             self.recheck_since = None;

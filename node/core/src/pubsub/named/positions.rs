@@ -48,8 +48,7 @@ impl Positions {
     /// Lists how far the client has received each stream whose entry has changed since `version` of
     /// this table, for up to `most` streams. Also returns the version to pass next time.
     pub(crate) fn after(&self, version: u64, most: usize) -> (Vec<(OriginStream, Position)>, u64) {
-        let changes = self.by_version.range(version + 1..).take(most);
-        let changes: Vec<_> = changes.collect();
+        let changes: Vec<_> = self.by_version.range(version + 1..).take(most).collect();
         let last = match changes.last() {
             Some((last, _)) if changes.len() == most => **last,
             // All changes are listed, so return the table's current version. The version of the

@@ -166,9 +166,10 @@ impl Progress {
 
     /// For how long the client's host has sent no TCP ack while written messages await one.
     pub(crate) fn stuck_for(&self, now: Time) -> Time {
-        match self.sent.is_empty() {
-            true => Time::ZERO,
-            false => now.saturating_sub(self.acked_at),
+        if self.sent.is_empty() {
+            Time::ZERO
+        } else {
+            now.saturating_sub(self.acked_at)
         }
     }
 
@@ -257,8 +258,11 @@ impl Progress {
     /// Counts each stream as received up to the given position. If messages of a stream are still
     /// queued or unacked, that takes effect only when the client has received them.
     fn include(&mut self, mut positions: BTreeMap<OriginStream, Position>) {
-        let waiting = self.waiting.iter_mut().rev();
-        let waiting = waiting.map(|it| (it.stream, &mut it.position));
+        let waiting = self
+            .waiting
+            .iter_mut()
+            .rev()
+            .map(|it| (it.stream, &mut it.position));
         let sent = self.sent.iter_mut().rev().flat_map(|it| &mut it.position);
         for (stream, before) in waiting.chain(sent.map(|(of, position)| (*of, position))) {
             if positions.is_empty() {
@@ -278,8 +282,10 @@ impl Progress {
     /// together with the next numbered message.
     pub(crate) fn is_received(&mut self, first: u64) -> bool {
         self.forget_before(first);
-        let next = self.waiting.front();
-        let next = next.filter(|it| it.at == first || !self.is_active);
+        let next = self
+            .waiting
+            .front()
+            .filter(|it| it.at == first || !self.is_active);
         let end = self.gap_ends.get(&first).or(next);
         let is_reported = end.is_some_and(|it| it.is_in(&self.received));
         is_reported && !self.is_only_here(Some(first))
@@ -288,8 +294,11 @@ impl Progress {
     /// Whether the entry at position `at` of the client's queue will not be written, because the
     /// client has already received its messages.
     pub(crate) fn will_skip(&self, at: u64) -> bool {
-        let found = self.waiting.binary_search_by_key(&at, |it| it.at).ok();
-        let found = found.and_then(|index| self.waiting.get(index));
+        let found = self
+            .waiting
+            .binary_search_by_key(&at, |it| it.at)
+            .ok()
+            .and_then(|index| self.waiting.get(index));
         found.is_some_and(|it| it.is_in(&self.received))
     }
 
@@ -363,8 +372,7 @@ impl Progress {
     /// one at the previous call. No link delays a message that long, so the delivering node never
     /// got it, and will never report it.
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
-        let waiting = self.waiting.iter().map(|it| it.stream.0);
-        let waiting: BTreeSet<Instance> = waiting.collect();
+        let waiting: BTreeSet<Instance> = self.waiting.iter().map(|it| it.stream.0).collect();
         self.received.retain(|(origin, stream)| {
             stream == StreamId::MARKS || is_here(origin) || waiting.contains(&origin)
         });
@@ -375,12 +383,17 @@ impl Progress {
         }
 
         let passed = self.passed;
-        let missed = self.waiting.iter_mut().take_while(|it| it.at < passed);
-        missed.for_each(|it| it.position = Position::default());
+        self.waiting
+            .iter_mut()
+            .take_while(|it| it.at < passed)
+            .for_each(|it| it.position = Position::default());
         self.gap_ends = self.gap_ends.split_off(&passed);
 
-        let mut latest = self.waiting.iter().rev();
-        let received = latest.find(|it| it.is_in(&self.received));
+        let received = self
+            .waiting
+            .iter()
+            .rev()
+            .find(|it| it.is_in(&self.received));
         self.passed = received.map_or(0, |it| it.at).max(self.overtaken_until);
     }
 

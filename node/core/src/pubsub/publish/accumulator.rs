@@ -142,13 +142,18 @@ impl Bucket {
         let mut ranges = Vec::with_capacity(self.entries.len());
         let mut end = 0;
         // Plain numbers sort fastest. The index in their low bits keeps each topic's order.
-        let mut order = Vec::from_iter(self.entries.iter().zip(0..).map(|(entry, index)| {
-            let range = end..end + entry.length as usize;
-            prefetch(&self.bytes[range.clone()]);
-            end = range.end;
-            ranges.push(range);
-            (u64::from(entry.stream.get()) << 48) | (u64::from(entry.key) << 32) | index
-        }));
+        let mut order: Vec<_> = self
+            .entries
+            .iter()
+            .zip(0..)
+            .map(|(entry, index)| {
+                let range = end..end + entry.length as usize;
+                prefetch(&self.bytes[range.clone()]);
+                end = range.end;
+                ranges.push(range);
+                (u64::from(entry.stream.get()) << 48) | (u64::from(entry.key) << 32) | index
+            })
+            .collect();
         order.sort_unstable();
 
         let runs = order.iter().map(|it| *it as u32 as usize).map(|index| Run {

@@ -128,13 +128,15 @@ impl Publishers {
         publishers: BTreeSet<ClientId>,
         is_full: bool,
     ) -> Vec<ClientId> {
-        match is_full {
-            true => self.load.full.insert(slot),
-            false => self.load.full.remove(&slot),
+        if is_full {
+            self.load.full.insert(slot)
+        } else {
+            self.load.full.remove(&slot)
         };
-        let before = match publishers.is_empty() {
-            true => self.held.remove(&slot),
-            false => self.held.insert(slot, publishers),
+        let before = if publishers.is_empty() {
+            self.held.remove(&slot)
+        } else {
+            self.held.insert(slot, publishers)
         };
         let mut resumed = Vec::new();
         for id in before.into_iter().flatten() {
@@ -244,8 +246,7 @@ impl Publishers {
 
     /// Number of paused publishers.
     pub(crate) fn throttled(&self) -> usize {
-        let paused = self.clients.values().filter(|client| client.paused);
-        paused.count()
+        self.clients.values().filter(|client| client.paused).count()
     }
 
     /// Bytes in flight that count towards the node's budget.
@@ -273,9 +274,10 @@ impl Publishers {
     /// if one more publisher's budget in flight would take the node beyond half of its own.
     pub(crate) fn wide_read(&self) -> usize {
         let Budgets { connection, node } = self.load.budgets;
-        match self.load.undone.saturating_add(connection) <= node / 2 {
-            true => connection / 2,
-            false => 0,
+        if self.load.undone.saturating_add(connection) <= node / 2 {
+            connection / 2
+        } else {
+            0
         }
     }
 
@@ -349,7 +351,9 @@ mod tests {
             node: 1 << 20,
         };
         let mut clients = Publishers::new(budgets);
-        ids.for_each(|id| clients.open(ClientId(id)));
+        for id in ids {
+            clients.open(ClientId(id));
+        }
         clients
     }
 

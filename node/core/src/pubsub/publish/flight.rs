@@ -139,10 +139,7 @@ impl Flight {
     /// Stops counting one node as outstanding, because it has acked the messages or never will.
     /// `excused` says that the node was counted among the dead ones.
     pub(crate) fn close(&self, excused: bool) {
-        let count = match excused {
-            true => &self.dead,
-            false => &self.open,
-        };
+        let count = if excused { &self.dead } else { &self.open };
         count.set(count.get() - 1);
     }
 
@@ -161,12 +158,11 @@ impl Flight {
     /// The number of nodes that have the messages, or [`MISSED`] if a living node may have missed
     /// them.
     pub(crate) fn receivers(&self) -> u32 {
-        match self.missed.get() || self.receivers == MISSED {
-            true => MISSED,
-            false => {
-                let without = self.dead.get() + self.lost.get();
-                self.receivers.saturating_sub(without)
-            }
+        if self.missed.get() || self.receivers == MISSED {
+            MISSED
+        } else {
+            let without = self.dead.get() + self.lost.get();
+            self.receivers.saturating_sub(without)
         }
     }
 
@@ -203,9 +199,10 @@ impl Tally {
         if !self.exempt {
             flight.awaited.set(flight.awaited.get() + 1);
         }
-        match self.excused {
-            true => flight.dead.set(flight.dead.get() + 1),
-            false => flight.open.set(flight.open.get() + 1),
+        if self.excused {
+            flight.dead.set(flight.dead.get() + 1)
+        } else {
+            flight.open.set(flight.open.get() + 1)
         }
         self.flights.push(Rc::clone(flight));
     }

@@ -161,7 +161,9 @@ impl InFlight {
     pub(crate) fn release_batch(&mut self, context: &mut Context, tally: Tally) {
         let mut resumed = Vec::new();
         let at = context.now.saturating_sub(tally.put_off);
-        tally.flights.iter().for_each(|it| prefetch(&**it));
+        for flight in &tally.flights {
+            prefetch(&**flight);
+        }
 
         for flight in &tally.flights {
             if let Source::Stream { origin, stream } = flight.source

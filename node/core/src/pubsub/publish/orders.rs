@@ -49,14 +49,16 @@ impl Orders {
 
     /// Whether some topics with this prefix can have last values.
     pub(crate) fn may_keep(&self, prefix: &[u8]) -> bool {
-        let mut rules = self.rules.iter();
-        rules.any(|rule| rule.shows_values() && rule.overlaps(prefix))
+        self.rules
+            .iter()
+            .any(|rule| rule.shows_values() && rule.overlaps(prefix))
     }
 
     /// Like [`Self::may_keep`], but without feeds, whose stored messages subscribers do not get.
     pub(crate) fn may_have_state(&self, prefix: &[u8]) -> bool {
-        let mut rules = self.rules.iter();
-        rules.any(|rule| rule.shows_values() && !rule.is_feed && rule.overlaps(prefix))
+        self.rules
+            .iter()
+            .any(|rule| rule.shows_values() && !rule.is_feed && rule.overlaps(prefix))
     }
 
     pub(crate) fn has_feeds(&self) -> bool {
@@ -69,19 +71,20 @@ impl Orders {
 
     /// Whether some last values under `prefix` can expire without their subscribers being notified.
     pub(crate) fn may_expire_silently(&self, prefix: &[u8]) -> bool {
-        let mut rules = self.rules.iter().filter(|it| it.overlaps(prefix));
-        rules.any(|it| it.keep_for.is_some() && !it.notifies_expiry && !it.is_feed)
+        self.rules
+            .iter()
+            .filter(|it| it.overlaps(prefix))
+            .any(|it| it.keep_for.is_some() && !it.notifies_expiry && !it.is_feed)
     }
 
     /// The topic rules with `notify-expiry`, and those that hide their stored messages from
     /// subscribers: feeds, and rules that were removed.
     pub(crate) fn hiding_or_notifying(&self) -> Vec<TopicRule> {
-        let rules = self.rules.iter();
-        Vec::from_iter(
-            rules
-                .filter(|it| it.is_removed || it.is_feed || it.notifies_expiry)
-                .cloned(),
-        )
+        self.rules
+            .iter()
+            .filter(|it| it.is_removed || it.is_feed || it.notifies_expiry)
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn notifies_any(&self) -> bool {

@@ -270,8 +270,10 @@ impl Outbox {
         let is_meant = &is_meant;
         let records = self.streams.values_mut().flat_map(|state| {
             let owner = state.target;
-            let records = state.undone.iter_mut();
-            records.filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
+            state
+                .undone
+                .iter_mut()
+                .filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
         });
         for record in records.filter(|record| !record.exempt && record.taken_at <= since) {
             if self.exempt_bytes + record.cost() > max_bytes {
@@ -341,9 +343,12 @@ impl Outbox {
 
     /// The records that were sent to the owner `target`, and that it has not reported as done.
     pub(crate) fn assigned_to(&self, target: Instance) -> Vec<Undone> {
-        let streams = self.streams.values().filter(|it| it.target == target);
-        let records = streams.flat_map(|it| it.undone.iter().take(it.assigned));
-        records.cloned().collect()
+        self.streams
+            .values()
+            .filter(|it| it.target == target)
+            .flat_map(|it| it.undone.iter().take(it.assigned))
+            .cloned()
+            .collect()
     }
 
     /// Returns the records of last values that their owner has not reported as done in time, each
@@ -376,17 +381,18 @@ impl Outbox {
 
     /// The streams with records that their owner has not yet reported as done.
     pub(crate) fn active(&self) -> Vec<StreamId> {
-        let active = self
-            .streams
+        self.streams
             .iter()
-            .filter(|(_, state)| !state.undone.is_empty());
-        active.map(|(stream, _)| stream).collect()
+            .filter(|(_, state)| !state.undone.is_empty())
+            .map(|(stream, _)| stream)
+            .collect()
     }
 
     /// Every unfinished record, with its owner.
     pub(crate) fn undone(&self) -> impl Iterator<Item = (Instance, &Undone)> {
-        let streams = self.streams.values();
-        streams.flat_map(|state| state.undone.iter().map(|record| (state.target, record)))
+        self.streams
+            .values()
+            .flat_map(|state| state.undone.iter().map(|record| (state.target, record)))
     }
 
     /// The number of messages that their owners have not yet reported as done.

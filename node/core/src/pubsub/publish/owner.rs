@@ -340,15 +340,18 @@ fn route(
     if !peer.is_member() {
         let reason = peer.loss();
         context.stats.drop(reason, messages, bytes);
-        let lost = ranges.iter().map(|range| &chunk[range.clone()]);
-        lost.for_each(|it| context.note_drop(it, reason));
+        ranges
+            .iter()
+            .map(|range| &chunk[range.clone()])
+            .for_each(|it| context.note_drop(it, reason));
         flight.lose(reason);
         return;
     }
 
-    let verdict = match flight.is_droppable {
-        true => slow_links::judge(context, slot, &header, chunk, ranges),
-        false => Verdict::Wait,
+    let verdict = if flight.is_droppable {
+        slow_links::judge(context, slot, &header, chunk, ranges)
+    } else {
+        Verdict::Wait
     };
     let policy = match verdict {
         Verdict::Wait => None,
@@ -385,13 +388,14 @@ fn count_for_the_unknown(context: &mut Context, header: &Header) {
 
 /// How many nodes get a message, or [`MISSED`] if a living node's subscriptions are unknown.
 fn count_receivers(context: &Context, set: SetId) -> u32 {
-    match context
+    if context
         .peers
         .awaited()
         .any(|peer| peer.traffic.answers.is_missing())
     {
-        true => MISSED,
-        false => context.nodes.ids(set).len() as u32,
+        MISSED
+    } else {
+        context.nodes.ids(set).len() as u32
     }
 }
 
@@ -402,8 +406,7 @@ fn trace_served(context: &mut Context, id: u64, set: SetId) {
         SELF => Some(context.me),
         slot => context.peers.get(slot).map(|peer| peer.instance()),
     };
-    let wanted = context.nodes.ids(set).iter();
-    let to = wanted.filter_map(instance).collect();
+    let to = context.nodes.ids(set).iter().filter_map(instance).collect();
     context.outputs.push_back(Output::Hop(id, Hop::Served(to)));
 }
 

@@ -255,11 +255,11 @@ impl Batches {
     /// Queues the report that tells the peer how many messages `policy` has dropped, so that it
     /// arrives before later messages. With `None`, does so for all policies.
     fn end_gaps(&mut self, policy: Option<&Policy>, chunk: &Bytes) {
-        let quotas = self
+        let due = self
             .quotas
             .iter()
-            .filter(|(_, quota)| quota.gap_policy.is_some());
-        let due = quotas.filter(|(prefix, _)| policy.is_none_or(|it| it.prefix == **prefix));
+            .filter(|(_, quota)| quota.gap_policy.is_some())
+            .filter(|(prefix, _)| policy.is_none_or(|it| it.prefix == **prefix));
         for prefix in due.map(|it| it.0.clone()).collect::<Vec<_>>() {
             self.close_batch(chunk);
             self.end_gap(&prefix);
@@ -288,7 +288,9 @@ impl Batches {
         messages: impl Iterator<Item = &'a [u8]>,
     ) {
         let quota = self.quotas.get_mut(&policy.prefix).expect("it is full");
-        messages.for_each(|it| quota.gap.add(&policy.prefix, subscriptions, it));
+        for message in messages {
+            quota.gap.add(&policy.prefix, subscriptions, message);
+        }
         quota.gap.note_stream(stream);
         quota.gap_policy = Some(Rc::clone(policy));
     }
@@ -338,7 +340,9 @@ impl Batches {
             let Batch { body, headers, .. } = oldest.batch;
             body.iter()
                 .for_each(|it| gap.add(&policy.prefix, subscriptions, it));
-            headers.iter().for_each(|it| gap.note_stream(it.stream));
+            for header in headers.iter() {
+                gap.note_stream(header.stream);
+            }
             dropped.push((body, oldest.tally));
         }
 
@@ -405,7 +409,9 @@ impl Batches {
         });
         quota.bytes -= cost;
         match (quota.bytes, &quota.gap_policy) {
-            (0, None) => drop(self.quotas.remove(prefix)),
+            (0, None) => {
+                self.quotas.remove(prefix);
+            }
             (0, Some(_)) => self.end_gap(prefix),
             _ => {}
         }
@@ -424,8 +430,10 @@ impl Batches {
     /// Returns the body and the bookkeeping of each batch of published messages for the peer's
     /// subscribers. Discards all other batches.
     pub(crate) fn into_deliveries(self) -> impl Iterator<Item = (Vec<Bytes>, Tally)> {
-        let published = self.queue.into_iter().filter(|it| it.kind == Kind::Deliver);
-        published.map(|it| (it.batch.body, it.tally))
+        self.queue
+            .into_iter()
+            .filter(|it| it.kind == Kind::Deliver)
+            .map(|it| (it.batch.body, it.tally))
     }
 
     pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
@@ -434,8 +442,10 @@ impl Batches {
 
     /// The bookkeeping of each waiting batch of published messages for the peer's subscribers.
     pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
-        let published = self.queue.iter_mut().filter(|it| it.kind == Kind::Deliver);
-        published.map(|it| &mut it.tally)
+        self.queue
+            .iter_mut()
+            .filter(|it| it.kind == Kind::Deliver)
+            .map(|it| &mut it.tally)
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -446,8 +456,10 @@ impl Batches {
     /// buffers can be freed.
     pub(crate) fn compact(&mut self) {
         let compacted = std::mem::replace(&mut self.compacted, self.last);
-        let new = self.queue.iter_mut().rev();
-        new.take_while(|it| it.number > compacted)
+        self.queue
+            .iter_mut()
+            .rev()
+            .take_while(|it| it.number > compacted)
             .for_each(|it| it.batch.compact());
         self.queue.shrink();
     }

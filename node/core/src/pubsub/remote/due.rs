@@ -147,12 +147,14 @@ impl Due {
             self.changes.len() as u64 <= version
         });
         let count = self.changes.len().min(CHANGES_AT_ONCE);
-        let changes = self.changes.drain(..count);
-        let changes = changes.map(|change| match change {
-            PrefixChange::Added(prefix) => (true, prefix.into_vec()),
-            PrefixChange::Removed(prefix) => (false, prefix.into_vec()),
-        });
-        let changes = changes.collect();
+        let changes = self
+            .changes
+            .drain(..count)
+            .map(|change| match change {
+                PrefixChange::Added(prefix) => (true, prefix.into_vec()),
+                PrefixChange::Removed(prefix) => (false, prefix.into_vec()),
+            })
+            .collect();
         self.changes.shrink();
         (count > 0).then(|| (version - self.changes.len() as u64, changes))
     }

@@ -30,7 +30,9 @@ impl Gap {
                 let prefix = &topic[..length.max(rule.len())];
                 match self.counts.get_mut(prefix) {
                     Some(count) => *count += 1,
-                    None => drop(self.counts.insert(prefix.to_vec(), 1)),
+                    None => {
+                        self.counts.insert(prefix.to_vec(), 1);
+                    }
                 }
             }
         });
@@ -55,8 +57,9 @@ impl Gap {
 /// The length of the longest prefix that matches a topic.
 fn longest_match(prefixes: &Prefixes, mut topic: &[u8]) -> Option<usize> {
     loop {
-        let mut earlier = prefixes.range::<[u8], _>((Bound::Unbounded, Bound::Included(topic)));
-        let nearest = earlier.next_back()?;
+        let nearest = prefixes
+            .range::<[u8], _>((Bound::Unbounded, Bound::Included(topic)))
+            .next_back()?;
         let common = nearest
             .iter()
             .zip(topic)

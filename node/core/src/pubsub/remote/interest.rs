@@ -39,8 +39,9 @@ impl PeerInterest {
     }
 
     pub(crate) fn beginning_with(&self, start: &[u8]) -> impl Iterator<Item = &Prefix> {
-        let later = self.prefixes.range::<[u8], _>((Included(start), Unbounded));
-        later.take_while(move |it| it.starts_with(start))
+        self.prefixes
+            .range::<[u8], _>((Included(start), Unbounded))
+            .take_while(move |it| it.starts_with(start))
     }
 
     /// Whether the peer has named clients. Messages to such a peer must keep their order even
@@ -113,8 +114,11 @@ impl PeerInterest {
 
     /// Replaces the peer's subscriptions with the full list that it has sent, here and in `index`.
     pub(super) fn replace(&mut self, slot: Slot, all: &[Vec<u8>], index: &mut PrefixIndex) {
-        let fitting = all.iter().filter(|it| it.len() <= MAX_PREFIX_BYTES);
-        let prefixes: Prefixes = fitting.map(|it| it[..].into()).collect();
+        let prefixes: Prefixes = all
+            .iter()
+            .filter(|it| it.len() <= MAX_PREFIX_BYTES)
+            .map(|it| it[..].into())
+            .collect();
         if self.is_indexed {
             for prefix in self.prefixes.difference(&prefixes) {
                 index.remove(prefix, slot);

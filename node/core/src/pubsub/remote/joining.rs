@@ -90,7 +90,9 @@ impl Joining {
             if peer.is_member() && !peer.traffic.interest.is_known() {
                 peer.traffic.answers.is_missing = true;
                 let warning = Output::JoinedWithout(peer.instance());
-                (context.outputs).extend(peer.state().is_awaited().then_some(warning));
+                context
+                    .outputs
+                    .extend(peer.state().is_awaited().then_some(warning));
             }
         }
         self.check_answers(context);

@@ -54,7 +54,7 @@ impl Members {
             }
         }
 
-        let dead = BTreeSet::from_iter(topology.dead.iter().copied());
+        let dead: BTreeSet<_> = topology.dead.iter().copied().collect();
         // Take over the groups of newly dead peers now, before their sessions end. A node that
         // joins cannot learn the groups from dead peers, so this node must announce them.
         for peer in dead
@@ -228,7 +228,9 @@ impl Members {
 
         for (body, tally) in lost {
             context.count_lost(&body, &tally, reason);
-            tally.flights.iter().for_each(|it| it.lose(reason));
+            for flight in &tally.flights {
+                flight.lose(reason);
+            }
             in_flight.release_batch(context, tally);
         }
 

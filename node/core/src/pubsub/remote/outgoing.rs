@@ -191,9 +191,10 @@ impl Outgoing {
         // Grow the backlog's send window if the ack came fast, and shrink it if not, so that the
         // backlog uses the link without delaying other messages for long. Over one round trip,
         // these steps double or halve the window.
-        let limit = match delay <= window.least_delay + MAX_BACKLOG_DELAY {
-            true => window.limit + tally.bytes,
-            false => window.limit.saturating_sub(tally.bytes / 2),
+        let limit = if delay <= window.least_delay + MAX_BACKLOG_DELAY {
+            window.limit + tally.bytes
+        } else {
+            window.limit.saturating_sub(tally.bytes / 2)
         };
         window.limit = limit.clamp(WINDOW_BYTES.0, WINDOW_BYTES.1);
         self.backlog.first().is_some()

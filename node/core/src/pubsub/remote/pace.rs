@@ -39,9 +39,11 @@ impl Told {
     /// The limit and drop policy of the peer's subscriber queues for `topic`, with its index among
     /// the policies that the peer has sent.
     pub(crate) fn policy_of(&self, topic: &[u8]) -> Option<(usize, &Rc<Policy>)> {
-        let matching = self.policies.iter().enumerate();
-        let matching = matching.filter(|(_, it)| topic.starts_with(&it.prefix));
-        matching.max_by_key(|(_, it)| it.prefix.len())
+        self.policies
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| topic.starts_with(&it.prefix))
+            .max_by_key(|(_, it)| it.prefix.len())
     }
 
     pub(crate) fn theirs(&self) -> Option<&Pace> {

@@ -103,9 +103,10 @@ impl SlowLinks {
     }
 
     pub(crate) fn set_busy(&mut self, is_busy: bool) {
-        self.load = match is_busy {
-            true => ThreadLoad::Busy,
-            false => ThreadLoad::Light,
+        self.load = if is_busy {
+            ThreadLoad::Busy
+        } else {
+            ThreadLoad::Light
         };
     }
 
@@ -151,9 +152,10 @@ impl SlowLinks {
         Some(Pace {
             is_busy: self.is_busy(),
             has_slow_link: self.is_any(),
-            lossy: match with_lossy {
-                true => Rc::clone(&self.lossy),
-                false => Rc::default(),
+            lossy: if with_lossy {
+                Rc::clone(&self.lossy)
+            } else {
+                Rc::default()
             },
         })
     }
@@ -195,11 +197,12 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     // a slow link. The sockets would be paused otherwise, because that owner reports a message as
     // done only when the slow link has carried or dropped it.
     let has_slow_link = |it: &&Remote| it.traffic.told.has_slow_link();
-    let owners = peers
+    let owners: BTreeSet<Instance> = peers
         .members()
         .filter(has_slow_link)
-        .map(|it| it.instance());
-    let owners: BTreeSet<Instance> = owners.chain(own.is_any().then_some(context.me)).collect();
+        .map(|it| it.instance())
+        .chain(own.is_any().then_some(context.me))
+        .collect();
     if !owners.is_empty() {
         let lossy = Rc::clone(&own.lossy);
         let is_meant =
@@ -259,11 +262,14 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
 /// A hash of the subscriber queue policies that the peers behind slow links have for `topic`. Only
 /// messages with equal hashes may share a record, because a policy drops a record as a whole.
 pub(crate) fn policies_of(context: &Context, topic: &[u8]) -> u64 {
-    let slow = context.peers.iter().filter(|peer| peer.traffic.is_slow());
-    let numbers = slow.filter_map(|peer| peer.traffic.told.policy_of(topic));
-    numbers.fold(0, |all, (number, _)| {
-        crate::mesh::mix(all ^ number as u64) | 1 << 63
-    })
+    context
+        .peers
+        .iter()
+        .filter(|peer| peer.traffic.is_slow())
+        .filter_map(|peer| peer.traffic.told.policy_of(topic))
+        .fold(0, |all, (number, _)| {
+            crate::mesh::mix(all ^ number as u64) | 1 << 63
+        })
 }
 
 /// Whether slow links may drop a record rather than pause its publisher. That is so for a socket
@@ -277,13 +283,12 @@ pub(crate) fn must_not_wait(
 ) -> bool {
     let publisher = (origin, header.connection());
     let peers = &context.peers;
-    let lossy = match origin == context.me {
-        true => Some(&context.slow_links.lossy),
-        false => {
-            let peer = peers.by_instance(origin);
-            peer.and_then(|it| it.traffic.told.theirs())
-                .map(|it| &it.lossy)
-        }
+    let lossy = if origin == context.me {
+        Some(&context.slow_links.lossy)
+    } else {
+        let peer = peers.by_instance(origin);
+        peer.and_then(|it| it.traffic.told.theirs())
+            .map(|it| &it.lossy)
     };
     if !lossy.is_some_and(|it| it.contains(&publisher.1)) {
         return false;
@@ -339,7 +344,9 @@ pub(crate) fn judge(
         let count = header.messages.into();
         let bytes = header.length as usize;
         context.stats.drop(DropReason::SlowLink, count, bytes);
-        messages.for_each(|it| context.note_drop(it, DropReason::SlowLink));
+        for message in messages {
+            context.note_drop(message, DropReason::SlowLink);
+        }
         return Verdict::Dropped;
     }
 

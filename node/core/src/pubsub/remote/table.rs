@@ -59,15 +59,18 @@ impl Remotes {
     }
 
     pub(crate) fn update_all(&mut self, sessions: &Sessions) {
-        (0..self.slots.len()).for_each(|slot| self.update(sessions, slot as Slot));
+        for slot in 0..self.slots.len() {
+            self.update(sessions, slot as Slot);
+        }
     }
 
     /// Whether this table and the sessions have the same peers, with the same slots and status.
     pub(crate) fn agrees_with(&self, sessions: &Sessions) -> bool {
-        let own = self.iter().map(|it| (it.status, self.find(it.instance())));
-        own.eq(sessions
-            .iter()
-            .map(|it| (it.status(), sessions.find(it.instance()))))
+        self.iter()
+            .map(|it| (it.status, self.find(it.instance())))
+            .eq(sessions
+                .iter()
+                .map(|it| (it.status(), sessions.find(it.instance()))))
     }
 
     pub(crate) fn find(&self, instance: Instance) -> Option<Slot> {
@@ -96,9 +99,12 @@ impl Remotes {
     }
 
     pub(crate) fn slots(&self) -> Vec<Slot> {
-        let slots = self.slots.iter().enumerate();
-        let used = slots.filter(|(_, peer)| peer.is_some());
-        used.map(|(slot, _)| slot as Slot).collect()
+        self.slots
+            .iter()
+            .enumerate()
+            .filter(|(_, peer)| peer.is_some())
+            .map(|(slot, _)| slot as Slot)
+            .collect()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Remote> {

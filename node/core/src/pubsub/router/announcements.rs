@@ -32,8 +32,11 @@ impl Router {
         let nodes = &self.context.nodes;
         (std::mem::replace(version, nodes.changes()) != *version).then(|| {
             let start = prefix(start);
-            let texts = nodes.beginning_with(&start).into_iter();
-            texts.map(|mut it| it.split_off(start.len())).collect()
+            nodes
+                .beginning_with(&start)
+                .into_iter()
+                .map(|mut it| it.split_off(start.len()))
+                .collect()
         })
     }
 
@@ -46,8 +49,10 @@ impl Router {
     pub(crate) fn is_announced(&self, text: &str) -> bool {
         let context = &self.context;
         let interest = self.subscriptions.interest();
-        let peers = context.peers.members();
-        let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance()));
+        let mut peers = context
+            .peers
+            .members()
+            .filter(|it| context.mesh.is_reachable(it.instance()));
         let version = interest.version_of(&prefix(text));
         context.has_joined
             && version.is_some()
@@ -57,8 +62,7 @@ impl Router {
     /// The other nodes that have announced this text. Some may be dead.
     pub(crate) fn announcers_of(&self, text: &str) -> impl Iterator<Item = Instance> {
         let prefix = prefix(text);
-        let peers = self.context.peers.iter();
-        peers.filter_map(move |remote| {
+        self.context.peers.iter().filter_map(move |remote| {
             remote
                 .traffic
                 .interest
@@ -72,20 +76,26 @@ impl Router {
     /// announcing node and its text, with `start` stripped.
     pub(crate) fn announcements_under(&self, start: &str) -> Vec<(Instance, String)> {
         let whole = prefix(start);
-        let own = self.subscriptions.interest().prefixes();
-        let own = own.filter_map(|(it, _)| Some((self.context.me, rest_after(&whole, it)?)));
-        own.chain(self.announcements_of_peers(start)).collect()
+        self.subscriptions
+            .interest()
+            .prefixes()
+            .filter_map(|(it, _)| Some((self.context.me, rest_after(&whole, it)?)))
+            .chain(self.announcements_of_peers(start))
+            .collect()
     }
 
     /// The texts that other nodes announce and that begin with `start`. Returns each announcing
     /// node and its text, with `start` stripped.
     pub(crate) fn announcements_of_peers(&self, start: &str) -> Vec<(Instance, String)> {
         let start = &prefix(start);
-        let rests = self.context.peers.iter().flat_map(|peer| {
-            let those = peer.traffic.interest.beginning_with(start);
-            those.filter_map(move |it| Some((peer.instance(), rest_after(start, it)?)))
-        });
-        rests.collect()
+        self.context
+            .peers
+            .iter()
+            .flat_map(|peer| {
+                let those = peer.traffic.interest.beginning_with(start);
+                those.filter_map(move |it| Some((peer.instance(), rest_after(start, it)?)))
+            })
+            .collect()
     }
 }
 

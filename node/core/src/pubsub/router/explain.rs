@@ -82,13 +82,15 @@ impl Router {
             subscribers: ids.len(),
             clients: ids.iter().take(LISTED).copied().map(ClientId).collect(),
             policy: context.clients.matcher.policy(lane),
-            sends_to: match is_ordered {
-                true => context.owner_of(partition),
-                false => context.me,
+            sends_to: if is_ordered {
+                context.owner_of(partition)
+            } else {
+                context.me
             },
-            order: match is_ordered {
-                true => TopicOrder::Topic,
-                false => TopicOrder::Publisher,
+            order: if is_ordered {
+                TopicOrder::Topic
+            } else {
+                TopicOrder::Publisher
             },
             moving,
             undone_messages,

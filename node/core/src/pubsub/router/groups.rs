@@ -32,13 +32,18 @@ impl Router {
     /// clients stayed away.
     pub(crate) fn stored_groups(&self) -> Vec<Vec<u8>> {
         let nodes = &self.context.nodes;
-        let groups = nodes.beginning_with(GROUP).into_iter().flat_map(|name| {
-            let mark = self.mark_of_group(&name);
-            let left = departure(nodes, &name).filter(|it| *it == Departure::Unsubscribed);
-            let left = left.map(|it| it.mark(&name));
-            [name].into_iter().chain(mark).chain(left)
-        });
-        groups.chain(nodes.beginning_with(EXPIRED)).collect()
+        nodes
+            .beginning_with(GROUP)
+            .into_iter()
+            .flat_map(|name| {
+                let mark = self.mark_of_group(&name);
+                let left = departure(nodes, &name)
+                    .filter(|it| *it == Departure::Unsubscribed)
+                    .map(|it| it.mark(&name));
+                [name].into_iter().chain(mark).chain(left)
+            })
+            .chain(nodes.beginning_with(EXPIRED))
+            .collect()
     }
 
     /// Returns [`Router::stored_groups`] if any subscription in the mesh has changed since the
@@ -78,11 +83,13 @@ impl Router {
     /// Expired groups stay expired.
     pub(crate) fn keep_groups(&mut self, stored: Vec<Vec<u8>>, now: Time) {
         let stored = BTreeSet::from_iter(stored);
-        let valid = stored.iter().filter(|it| it.len() <= MAX_PREFIX_BYTES);
-        let groups = valid.filter_map(|text| match name_in(text) {
-            Some(name) => Some(Orphan::Expired(name.into())),
-            None => parts(text).map(|_| Orphan::absent(text, |it| stored.contains(it))),
-        });
+        let groups = stored
+            .iter()
+            .filter(|it| it.len() <= MAX_PREFIX_BYTES)
+            .filter_map(|text| match name_in(text) {
+                Some(name) => Some(Orphan::Expired(name.into())),
+                None => parts(text).map(|_| Orphan::absent(text, |it| stored.contains(it))),
+            });
         self.subscriptions
             .inherit_groups(self.context.at(now), groups.collect());
     }
@@ -131,7 +138,7 @@ impl Router {
     /// `remembered` is the edge's list of group names, with an extra entry for each group that does
     /// not ack.
     pub(crate) fn note_lost_groups(&mut self, remembered: &[Bytes], topics: &Prefixes, now: Time) {
-        let all = BTreeSet::from_iter(remembered.iter().map(|it| &it[..]));
+        let all: BTreeSet<_> = remembered.iter().map(|it| &it[..]).collect();
         let lost = all.iter().filter(|name| {
             parts(name).is_some_and(|it| topics.overlaps(it.1))
                 && name.len() <= MAX_PREFIX_BYTES

@@ -48,8 +48,12 @@ impl Router {
     /// reads. That is so if a lane of its queue has the policy `block`, or if it is a named client
     /// that no other node has taken over yet.
     pub fn is_lossless(&self, client: ClientId) -> bool {
-        let state = self.context.clients.get(client).into_iter();
-        let mut lanes = state.flat_map(|it| it.queue().lanes());
+        let mut lanes = self
+            .context
+            .clients
+            .get(client)
+            .into_iter()
+            .flat_map(|it| it.queue().lanes());
         lanes.any(|it| it.config().policy == QueuePolicy::Block) || !self.is_free(client)
     }
 }

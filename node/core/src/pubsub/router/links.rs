@@ -104,8 +104,9 @@ impl Router {
         let next = next.or_else(|| state.traffic.outgoing.take(now));
         let (message, on_ack) = next.or_else(|| {
             let asks = self.context.clients.is_withdrawn();
-            let version = asks.then(|| self.subscriptions.interest().version());
-            let version = version.or(self.context.flush)?;
+            let version = asks
+                .then(|| self.subscriptions.interest().version())
+                .or(self.context.flush)?;
             Some((state.traffic.flush.take_request(version)?, OnAck::Other))
         })?;
 
@@ -245,7 +246,9 @@ impl Router {
             Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
             Message::Restored(it) => context.refresh.handle_restored(&it),
             Message::Done { records } => {
-                records.iter().for_each(|it| in_flight.prefetch(it.stream));
+                for record in records.iter() {
+                    in_flight.prefetch(record.stream);
+                }
                 for record in records {
                     in_flight.finish(context, record);
                 }

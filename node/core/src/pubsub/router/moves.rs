@@ -40,7 +40,9 @@ impl Router {
             .members()
             .map(|it| Output::Link(it.instance()));
         context.outputs.extend(links);
-        *(context.flush).insert(context.flush.map_or(FIRST_FLUSH, |it| it + 1))
+        *context
+            .flush
+            .insert(context.flush.map_or(FIRST_FLUSH, |it| it + 1))
     }
 
     /// The progress of the flush with this id, which [`Router::request_flush`] has returned.

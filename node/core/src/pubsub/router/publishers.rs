@@ -149,9 +149,10 @@ impl Router {
             && self.flush_progress(flush.id) != FlushProgress::Waiting
             && !self.members.joining.is_paused()
         {
-            let count = match self.members.joining.may_be_skipped() {
-                true => flush.covered,
-                false => self.origin.backlog.len(),
+            let count = if self.members.joining.may_be_skipped() {
+                flush.covered
+            } else {
+                self.origin.backlog.len()
             };
             self.release(count, false);
         }

@@ -49,8 +49,11 @@ impl Router {
     pub fn separable_prefixes(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
         let clients = &self.context.clients;
         let state = clients.get(client).filter(|_| !clients.is_named(client));
-        let prefixes = state.into_iter().flat_map(|it| it.subscribed().prefixes());
-        prefixes.map(|it| &it[..]).filter(|it| !is_reserved(it))
+        state
+            .into_iter()
+            .flat_map(|it| it.subscribed().prefixes())
+            .map(|it| &it[..])
+            .filter(|it| !is_reserved(it))
     }
 
     /// This node's counters of publish/subscribe, and the current amounts of waiting messages.
@@ -92,8 +95,9 @@ impl Router {
     pub fn is_either_busy(&self, peer: Instance) -> bool {
         let own = &self.context.slow_links;
         let peers = &self.context.peers;
-        let theirs = peers.by_instance(peer);
-        let theirs = theirs.and_then(|it| it.traffic.told.theirs());
+        let theirs = peers
+            .by_instance(peer)
+            .and_then(|it| it.traffic.told.theirs());
         own.is_busy() || theirs.is_some_and(|it| it.is_busy)
     }
 
@@ -136,9 +140,12 @@ impl Router {
     /// `$zmesh.event.…` are left out, because client libraries subscribe to them without the user
     /// asking.
     pub fn prefixes_of(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
-        let client = self.context.clients.get(client).into_iter();
-        let all = client.flat_map(|it| it.subscribed().prefixes());
-        all.map(Vec::as_slice)
+        self.context
+            .clients
+            .get(client)
+            .into_iter()
+            .flat_map(|it| it.subscribed().prefixes())
+            .map(Vec::as_slice)
             .filter(|it| !it.starts_with(SYSTEM) || it.starts_with(EVENT_TOPIC))
     }
 
@@ -249,20 +256,24 @@ impl Router {
     pub(crate) fn subscriptions_of(&self, client: ClientId) -> BTreeSet<Vec<u8>> {
         let state = self.context.clients.get(client);
         state.map_or_else(BTreeSet::new, |client| {
-            let own = client
+            client
                 .subscribed()
                 .prefixes()
                 .iter()
-                .filter(|it| !it.starts_with(GROUP));
-            own.cloned().collect()
+                .filter(|it| !it.starts_with(GROUP))
+                .cloned()
+                .collect()
         })
     }
 
     /// The amounts of published messages that this node has yet to get to the subscribers' nodes.
     /// The call scans all messages in flight, so it must not be made often.
     pub fn left(&self) -> Left {
-        let peers = self.context.peers.iter();
-        let unacked = peers.map(|it| (it.instance(), it.unacked_amount()));
+        let unacked = self
+            .context
+            .peers
+            .iter()
+            .map(|it| (it.instance(), it.unacked_amount()));
         let mut undone = self.origin.in_flight.undone_by_owner(self.context.me);
         let Amount { messages, bytes } = self.origin.accumulated();
         if messages > 0 {

@@ -45,8 +45,10 @@ impl Router {
     /// The prefixes that this node's clients subscribe to, without internal clients and reserved
     /// topics.
     pub(crate) fn subscriptions_of_programs(&self) -> impl Iterator<Item = &[u8]> {
-        let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
-        programs
+        self.context
+            .clients
+            .iter()
+            .filter(|it| !it.0.is_internal())
             .flat_map(|it| it.1.subscribed().prefixes())
             .map(Vec::as_slice)
             .filter(|it| !is_reserved(it))
@@ -57,10 +59,12 @@ impl Router {
     /// by subscribing to [`CASUAL_TOPIC`]. A prefix counts only when all nodes know it, because the
     /// messages of an ordered topic pass through its owner.
     pub(crate) fn awaited_subscriptions(&self) -> impl Iterator<Item = &[u8]> {
-        let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
-        let sets = programs.map(|it| it.1.subscribed().prefixes());
-        let awaited = sets.filter(|it| !it.contains(CASUAL_TOPIC));
-        awaited
+        self.context
+            .clients
+            .iter()
+            .filter(|it| !it.0.is_internal())
+            .map(|it| it.1.subscribed().prefixes())
+            .filter(|it| !it.contains(CASUAL_TOPIC))
             .flatten()
             .map(Vec::as_slice)
             .filter(|it| !is_reserved(it) && self.subscriptions.interest().is_ready(it))
@@ -192,9 +196,10 @@ impl Router {
     /// Creates or removes a group that collects published messages even though no client has joined
     /// it. An edge uses such groups to fill its outbox.
     pub(crate) fn set_group(&mut self, name: &[u8], exists: bool) {
-        match exists {
-            true => self.subscriptions.keep(&mut self.context, name),
-            false => self.subscriptions.release(&mut self.context, name),
+        if exists {
+            self.subscriptions.keep(&mut self.context, name)
+        } else {
+            self.subscriptions.release(&mut self.context, name)
         }
     }
 
@@ -234,13 +239,17 @@ impl Router {
     /// clients that subscribe to `$zmesh.dropped`, and not to the client `except`.
     pub(crate) fn report_gap(&mut self, topics: &Prefixes, except: ClientId, now: Time) {
         let context = self.context.at(now);
-        let concerned = context.clients.iter().filter(|(id, client)| {
-            let mut prefixes = client.subscribed().prefixes().iter();
-            **id != except
-                && client.subscribed().wants_dropped()
-                && prefixes.any(|it| !is_reserved(it) && topics.overlaps(it))
-        });
-        let mut totals = Vec::from_iter(concerned.map(|(id, it)| (*id, it.queue().dropped())));
+        let mut totals: Vec<_> = context
+            .clients
+            .iter()
+            .filter(|(id, client)| {
+                let mut prefixes = client.subscribed().prefixes().iter();
+                **id != except
+                    && client.subscribed().wants_dropped()
+                    && prefixes.any(|it| !is_reserved(it) && topics.overlaps(it))
+            })
+            .map(|(id, it)| (*id, it.queue().dropped()))
+            .collect();
         totals.sort_unstable();
         for (client, total) in totals {
             context.notify_client(client, system::lost_by_uplink(total));

@@ -145,8 +145,11 @@ impl Blocked {
     /// changed. They must wait once the lanes with the policy `block` together exceed their limits
     /// by [`MOST_LEFT_BEHIND`] times `node-budget`.
     fn check_budget(&mut self, context: &mut Context) {
-        let lanes = self.lanes.keys();
-        let excess: usize = lanes.map(|lane| context.clients.excess_of(lane)).sum();
+        let excess: usize = self
+            .lanes
+            .keys()
+            .map(|lane| context.clients.excess_of(lane))
+            .sum();
         let is_full = excess / MOST_LEFT_BEHIND >= context.limits.node_budget;
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             let members = context.peers.members().map(|peer| peer.instance());
@@ -159,7 +162,9 @@ impl Blocked {
     /// full.
     fn publishers_at(&self, origin: Instance) -> BTreeSet<ClientId> {
         let all = (origin, ClientId(0))..=(origin, ClientId(u32::MAX));
-        let publishers = self.waiting.range(all);
-        publishers.map(|((_, client), _)| *client).collect()
+        self.waiting
+            .range(all)
+            .map(|((_, client), _)| *client)
+            .collect()
     }
 }

@@ -287,8 +287,12 @@ impl Clients {
     /// The clients that subscribe to this `$zmesh.event.…` topic, sorted by id.
     pub(crate) fn watchers_of(&self, topic: &[u8]) -> Vec<ClientId> {
         let asks = |client: &Client| client.subscribed().wants_event(topic);
-        let watching = self.clients.iter().filter(|(_, client)| asks(client));
-        let mut ids: Vec<ClientId> = watching.map(|(id, _)| *id).collect();
+        let mut ids: Vec<ClientId> = self
+            .clients
+            .iter()
+            .filter(|(_, client)| asks(client))
+            .map(|(id, _)| *id)
+            .collect();
         ids.sort_unstable();
         ids
     }
@@ -296,25 +300,29 @@ impl Clients {
     /// The number of subscribers whose queue has at least one full lane.
     pub(crate) fn full_queues(&self) -> usize {
         let full = |client: &&Client| {
-            let mut lanes = client.queue().lanes().iter();
-            lanes.any(|lane| lane.full_since().is_some())
+            client
+                .queue()
+                .lanes()
+                .iter()
+                .any(|lane| lane.full_since().is_some())
         };
         self.clients.values().filter(full).count()
     }
 
     /// The number of messages that wait in the queues of all subscribers.
     pub(crate) fn queued_messages(&self) -> u64 {
-        let queues = self
-            .clients
+        self.clients
             .values()
-            .map(|client| client.queue().messages());
-        queues.sum()
+            .map(|client| client.queue().messages())
+            .sum()
     }
 
     /// The bytes that wait in the queues of all subscribers.
     pub(crate) fn queued(&self) -> usize {
-        let queues = self.clients.values().map(|client| client.queue().bytes());
-        queues.sum()
+        self.clients
+            .values()
+            .map(|client| client.queue().bytes())
+            .sum()
     }
 
     /// The lanes of subscribers' queues from which messages may be dropped to free memory, each
@@ -323,9 +331,12 @@ impl Clients {
     pub(crate) fn droppable(&self, now: Time) -> impl Iterator<Item = (u128, ClientLane)> {
         self.clients.iter().flat_map(move |(id, client)| {
             let idle = now.saturating_sub(client.read_at()).as_millis() + 1;
-            let lanes = client.queue().lanes().iter();
-            let droppable = lanes.filter(|lane| lane.is_droppable() && lane.messages() > 0);
-            droppable.map(move |lane| (idle * lane.bytes() as u128, (*id, lane.id())))
+            client
+                .queue()
+                .lanes()
+                .iter()
+                .filter(|lane| lane.is_droppable() && lane.messages() > 0)
+                .map(move |lane| (idle * lane.bytes() as u128, (*id, lane.id())))
         })
     }
 
@@ -378,8 +389,7 @@ impl Clients {
         if ids.len() < self.named.len() {
             return ids.iter().any(|id| self.named.contains(&ClientId(*id)));
         }
-        let mut named = self.named.iter();
-        named.any(|id| ids.binary_search(&id.0).is_ok())
+        self.named.iter().any(|id| ids.binary_search(&id.0).is_ok())
     }
 
     /// The name of a named client, in the prefixed form in which this node tells it to other nodes.

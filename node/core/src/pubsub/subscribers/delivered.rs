@@ -93,8 +93,9 @@ mod tests {
     fn only_the_newest_million_messages_are_remembered() {
         let mut delivered = Delivered::default();
         let all = 0..=MOST_KEYS as u128;
-        all.clone()
-            .for_each(|key| assert!(delivered.is_new(key, Time::ZERO)));
+        for key in all.clone() {
+            assert!(delivered.is_new(key, Time::ZERO));
+        }
         assert!(!delivered.is_new(*all.end(), Time::ZERO));
         assert!(delivered.is_new(0, Time::ZERO));
     }

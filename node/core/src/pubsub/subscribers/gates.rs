@@ -148,8 +148,11 @@ impl Gates {
             return None;
         };
         let passed = BTreeMap::from_iter(passed);
-        let new = segments.drain(..).filter(|it| is_new(&passed, it.0));
-        let new = new.map(|it| it.1).collect();
+        let new = segments
+            .drain(..)
+            .filter(|it| is_new(&passed, it.0))
+            .map(|it| it.1)
+            .collect();
         self.set(client.0, Some(Gate::Open(passed, now + GATE_SKIPS_FOR)));
         Some(new)
     }

@@ -218,7 +218,9 @@ impl Lane {
     /// Changes the limit and the policy. Queued messages stay, even above the new limit.
     pub(crate) fn set_config(&mut self, config: QueueConfig) {
         self.config = config;
-        self.held().for_each(|held| held.count(self.is_droppable()));
+        for held in self.held() {
+            held.count(self.is_droppable());
+        }
         if !self.is_full() {
             self.full_since = None;
         }
@@ -273,11 +275,13 @@ impl Lane {
 
     /// The number of dropped messages whose `$zmesh.dropped` report still waits in the lane.
     pub(crate) fn unreported(&self) -> u64 {
-        let gaps = self.entries.iter().map(|entry| match entry.what {
-            Waiting::Gap(messages) => messages,
-            Waiting::Messages(_) => 0,
-        });
-        gaps.sum()
+        self.entries
+            .iter()
+            .map(|entry| match entry.what {
+                Waiting::Gap(messages) => messages,
+                Waiting::Messages(_) => 0,
+            })
+            .sum()
     }
 
     pub(crate) fn full_since(&self) -> Option<Time> {
@@ -286,8 +290,10 @@ impl Lane {
 
     /// When the oldest waiting message was queued.
     pub(crate) fn waiting_since(&self) -> Option<Time> {
-        let mut entries = self.entries.iter();
-        let oldest = entries.find(|it| matches!(it.what, Waiting::Messages(_)));
+        let oldest = self
+            .entries
+            .iter()
+            .find(|it| matches!(it.what, Waiting::Messages(_)));
         oldest.map(|it| it.since)
     }
 

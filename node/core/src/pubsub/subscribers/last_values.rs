@@ -41,7 +41,10 @@ pub(super) fn skips_late(context: &mut Context, late: Option<Place>, message: &[
 /// Remembers a segment's last values as those that subscribers now have. Returns what they replace.
 pub(super) fn note_published(context: &mut Context, place: Place, segment: &Segment) -> ValuesInfo {
     let Place { partition, stamp } = place;
-    let replaced = (context.refresh.latest).note_published(partition, stamp, &segment.bytes);
+    let replaced = context
+        .refresh
+        .latest
+        .note_published(partition, stamp, &segment.bytes);
     ValuesInfo {
         partition,
         replaced,

@@ -197,7 +197,9 @@ impl Queue {
             self.len == self.all().map(Lane::len).sum::<usize>()
         });
         let (last, before) = self.compacted;
-        self.all().for_each(|lane| lane.compact(before..last));
+        for lane in self.all() {
+            lane.compact(before..last);
+        }
         self.compacted = (self.next, last);
     }
 

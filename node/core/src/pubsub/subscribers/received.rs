@@ -90,10 +90,12 @@ impl Received {
     /// messages which this node has already received. Such a page is probably from a former owner.
     /// A page that its owner has declared complete never counts as outdated.
     pub(crate) fn stale_in(&self, page: &Page) -> PartitionSet {
-        let heard = page.heard.iter().filter(|_| !page.is_complete.0);
-        let stale =
-            heard.filter(|it| self.last_of(it.origin, StreamId::values(it.partition)) > it.number);
-        stale.map(|it| it.partition).collect()
+        page.heard
+            .iter()
+            .filter(|_| !page.is_complete.0)
+            .filter(|it| self.last_of(it.origin, StreamId::values(it.partition)) > it.number)
+            .map(|it| it.partition)
+            .collect()
     }
 
     /// Counts a partition's messages up to the sequence numbers in `heard` as received, because

@@ -144,8 +144,7 @@ impl Receiver {
             }
         }
 
-        let partitions = gap.values_in.iter().copied();
-        let partitions = partitions.filter(|it| it.is_valid());
+        let partitions = gap.values_in.iter().copied().filter(|it| it.is_valid());
         context.refresh.doubt(partitions);
     }
 

@@ -79,8 +79,10 @@ impl Rules {
     /// The lane of the rule with the longest prefix among `ids`. These are the ids of the queue
     /// rules that the prefix index has found for a topic.
     pub(crate) fn longest(&self, ids: &[u32]) -> LaneId {
-        let lanes = ids.iter().map(|id| LaneId(id - LAST_CLIENT));
-        let longest = lanes.max_by_key(|lane| self.prefix(*lane).len());
+        let longest = ids
+            .iter()
+            .map(|id| LaneId(id - LAST_CLIENT))
+            .max_by_key(|lane| self.prefix(*lane).len());
         longest.unwrap_or_default()
     }
 

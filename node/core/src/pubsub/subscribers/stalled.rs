@@ -36,21 +36,26 @@ pub(super) fn over_budget<'a>(
     budget: usize,
     now: Time,
 ) -> Vec<ClientId> {
-    let stalled = clients.filter(|(_, client)| is_stalled(client, now));
-    let stalled = stalled.map(|(id, client)| Stalled {
-        since: client.read_at(),
-        id: *id,
-        messages: large_messages(client),
-    });
-    let mut stalled: Vec<Stalled> = stalled.filter(|it| !it.messages.is_empty()).collect();
+    let mut stalled: Vec<Stalled> = clients
+        .filter(|(_, client)| is_stalled(client, now))
+        .map(|(id, client)| Stalled {
+            since: client.read_at(),
+            id: *id,
+            messages: large_messages(client),
+        })
+        .filter(|it| !it.messages.is_empty())
+        .collect();
     stalled.sort_unstable_by_key(|it| (it.since, it.id));
 
     let mut held = BTreeMap::new();
     let mut total = 0;
     let mut over = Vec::new();
     for Stalled { id, messages, .. } in stalled.into_iter().rev() {
-        let messages = messages.iter().map(|it| (it.as_ptr(), it.len()));
-        let new: BTreeMap<_, _> = messages.filter(|it| !held.contains_key(&it.0)).collect();
+        let new: BTreeMap<_, _> = messages
+            .iter()
+            .map(|it| (it.as_ptr(), it.len()))
+            .filter(|it| !held.contains_key(&it.0))
+            .collect();
         let bytes: usize = new.values().sum();
         // Keep the subscriber connected if its large messages need no extra memory or fit into the
         // budget. Always keep the first subscriber, so that even a message larger than the budget
@@ -79,7 +84,10 @@ fn is_stalled(client: &Client, now: Time) -> bool {
 }
 
 fn large_messages(client: &Client) -> Vec<Bytes> {
-    let refills = client.queue().refills().map(|it| it.segment().bytes);
-    let refills = refills.filter(is_large);
+    let refills = client
+        .queue()
+        .refills()
+        .map(|it| it.segment().bytes)
+        .filter(is_large);
     refills.chain(client.writing().cloned()).collect()
 }

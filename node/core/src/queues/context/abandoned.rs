@@ -45,7 +45,9 @@ impl AbandonedJobs {
         &self,
         now: Time,
     ) -> impl Iterator<Item = (ReportedTask, &Bytes)> {
-        let overdue = self.0.iter().filter(move |it| it.deadline <= now);
-        overdue.map(|it| (it.task, &it.queue))
+        self.0
+            .iter()
+            .filter(move |it| it.deadline <= now)
+            .map(|it| (it.task, &it.queue))
     }
 }

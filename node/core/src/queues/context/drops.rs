@@ -35,9 +35,11 @@ impl Drops {
     /// The queues that have lately dropped tasks for the reason `why`, each with its number of
     /// dropped tasks.
     pub(in crate::queues) fn recent(&self, why: DropReason, now: Time) -> Vec<(Bytes, u64)> {
-        let queues = self.recent.get(&why).into_iter().flatten();
-        let recent = queues.filter(|(_, it)| now < it.last_at + DROP_REPORTED_FOR);
-        recent
+        self.recent
+            .get(&why)
+            .into_iter()
+            .flatten()
+            .filter(|(_, it)| now < it.last_at + DROP_REPORTED_FOR)
             .map(|(queue, it)| (queue.clone(), it.tasks))
             .collect()
     }
@@ -45,8 +47,10 @@ impl Drops {
     /// Stops reporting that a queue has dropped tasks for these `causes`, because an operator has
     /// dealt with the queue.
     pub(in crate::queues) fn acknowledge(&mut self, queue: &[u8], causes: &[DropReason]) {
-        let recent = self.recent.iter_mut().filter(|it| causes.contains(it.0));
-        recent.for_each(|it| _ = it.1.remove(queue));
+        self.recent
+            .iter_mut()
+            .filter(|it| causes.contains(it.0))
+            .for_each(|it| _ = it.1.remove(queue));
     }
 
     /// Counts tasks that a queue has dropped. Returns whether this adds the queue to the list of

@@ -155,9 +155,11 @@ impl Incoming {
 
     /// The nodes whose finished ids a queue has awaited for unusually long.
     pub(in crate::queues) fn overdue(&self) -> impl Iterator<Item = Instance> {
-        let all = self.queues.values().flatten();
-        let overdue = all.filter(|(_, it)| it.is_overdue && it.lacks_ids());
-        overdue.map(|it| *it.0)
+        self.queues
+            .values()
+            .flatten()
+            .filter(|(_, it)| it.is_overdue && it.lacks_ids())
+            .map(|it| *it.0)
     }
 
     pub(in crate::queues) fn contains(&self, queue: &[u8]) -> bool {
@@ -176,9 +178,10 @@ impl Incoming {
         &self,
         last: &Bytes,
     ) -> impl Iterator<Item = (&Bytes, Instance)> {
-        let later = self.queues.range::<Bytes, _>((Excluded(last), Unbounded));
-        let all = later.chain(self.queues.range::<Bytes, _>(..=last));
-        all.flat_map(|(queue, senders)| senders.keys().map(move |it| (queue, *it)))
+        self.queues
+            .range::<Bytes, _>((Excluded(last), Unbounded))
+            .chain(self.queues.range::<Bytes, _>(..=last))
+            .flat_map(|(queue, senders)| senders.keys().map(move |it| (queue, *it)))
     }
 
     /// Whether a copy of the queue is still arriving whose tasks must be delivered before newly

@@ -46,8 +46,9 @@ impl Notices {
     /// Whether all nodes that answer know of the commands up to this change of a queue.
     pub(in crate::queues) fn is_told(&self, queue: &[u8], change: ChangeSeq) -> bool {
         let sent = self.sent.get(queue).map(|it| &it.notice);
-        let mut open = sent.into_iter().chain(self.unsent.get(queue));
-        open.all(|it| it.since > change)
+        sent.into_iter()
+            .chain(self.unsent.get(queue))
+            .all(|it| it.since > change)
     }
 }
 
@@ -64,7 +65,9 @@ impl Context {
             since: change,
             ids: Finished::default(),
         });
-        ids.iter().for_each(|it| notice.ids.merge(it, self.now));
+        for id in ids.iter() {
+            notice.ids.merge(id, self.now);
+        }
         self.advance_notices(queue);
     }
 
@@ -96,7 +99,7 @@ impl Context {
         for sent in self.notices.sent.values_mut() {
             sent.awaited.retain(|it| self.mesh.is_fit_witness(*it));
         }
-        for queue in Vec::from_iter(self.notices.sent.keys().cloned()) {
+        for queue in self.notices.sent.keys().cloned().collect::<Vec<_>>() {
             self.advance_notices(&queue);
         }
     }
@@ -116,7 +119,7 @@ impl Context {
 
         notices.count += 1;
         let ticket = Ticket(NOTICE | notices.count);
-        let all = BTreeSet::from_iter(self.mesh.live().iter().copied().chain([self.me]));
+        let all: BTreeSet<_> = self.mesh.live().iter().copied().chain([self.me]).collect();
         let awaited = all
             .iter()
             .copied()
@@ -128,7 +131,9 @@ impl Context {
         };
         let messages = self.messages_of(queue, &sent);
         for node in all {
-            messages.iter().for_each(|it| self.send(node, it.clone()));
+            for message in messages.iter() {
+                self.send(node, message.clone());
+            }
         }
         self.notices.queues.insert(ticket, queue.clone());
         self.notices.sent.insert(queue.clone(), sent);

@@ -114,7 +114,9 @@ impl Outbox {
     /// answers the peer's barrier.
     pub(in crate::queues) fn note_barrier(&mut self, to: Instance, messages: Vec<Message>) {
         self.ahead.insert(to, messages.len());
-        messages.into_iter().for_each(|it| self.push(to, it));
+        for message in messages {
+            self.push(to, message);
+        }
     }
 
     pub(in crate::queues) fn may_answer_barrier(&self, to: Instance) -> bool {
@@ -135,8 +137,10 @@ impl Outbox {
         mesh: &Mesh,
         unacked: impl Iterator<Item = &'a Message>,
     ) {
-        let linked = self.messages.iter().filter(|it| mesh.is_linked(*it.0));
-        let waiting = linked
+        let waiting = self
+            .messages
+            .iter()
+            .filter(|it| mesh.is_linked(*it.0))
             .flat_map(|it| it.1.iter().take(LONG_BACKLOG))
             .flat_map(given);
         let far_back = self.far_back.iter().filter(|it| mesh.is_linked(*it.1));

@@ -114,12 +114,13 @@ impl Windows {
         let window = self.window(permit.route);
         window.fastest = window.fastest.min(time);
         window.acked_at = now;
-        window.size = match time <= 2 * window.fastest + WINDOW_TARGET_DELAY {
-            true => (window.size + permit.weight.div_ceil(2)).min(max),
-            false => window
+        window.size = if time <= 2 * window.fastest + WINDOW_TARGET_DELAY {
+            (window.size + permit.weight.div_ceil(2)).min(max)
+        } else {
+            window
                 .size
                 .saturating_sub(permit.weight / 2)
-                .max(min_size(max)),
+                .max(min_size(max))
         };
         invariant("a window stays within its limits", || {
             (min_size(max)..=max.max(1)).contains(&window.size)

@@ -50,7 +50,9 @@ impl Witnessed {
         now: Time,
     ) -> Vec<FinishedIds> {
         let finished = &mut self.queues.entry(queue.clone()).or_default().finished;
-        ids.iter().for_each(|it| finished.merge(it, now));
+        for id in ids.iter() {
+            finished.merge(id, now);
+        }
         let mark = finished.renew_switch(now);
         ids.iter().cloned().chain([mark]).collect()
     }
@@ -59,7 +61,9 @@ impl Witnessed {
     pub(in crate::queues) fn restore(&mut self, queue: &Bytes, ids: &[FinishedIds], now: Time) {
         if ids.iter().any(FinishedIds::is_switch) {
             let finished = &mut self.queues.entry(queue.clone()).or_default().finished;
-            ids.iter().for_each(|it| finished.merge(it, now));
+            for id in ids.iter() {
+                finished.merge(id, now);
+            }
         }
     }
 
@@ -87,20 +91,26 @@ impl Witnessed {
             return Vec::new();
         }
         self.next_check = Some(now + PAUSE_CHECK_EVERY);
-        let paused = self.queues.iter().filter(|it| it.1.finished.is_paused());
-        paused.map(|it| it.0.clone()).collect()
+        self.queues
+            .iter()
+            .filter(|it| it.1.finished.is_paused())
+            .map(|it| it.0.clone())
+            .collect()
     }
 
     /// Forgets what has expired, or exceeds the limits. Returns the queues that it has dropped.
     pub(in crate::queues) fn forget_old(&mut self, most_ranges: usize, now: Time) -> Vec<Bytes> {
-        let all = self.queues.iter();
-        let mut by_age = Vec::from_iter(all.map(|(queue, it)| (it.finished.age(now), queue)));
+        let mut by_age: Vec<_> = self
+            .queues
+            .iter()
+            .map(|(queue, it)| (it.finished.age(now), queue))
+            .collect();
         let excess = by_age.len().saturating_sub(MOST_QUEUES);
         if excess > 0 {
             by_age.sort_unstable();
         }
         let oldest = by_age.iter().rev().take(excess);
-        let mut dropped = Vec::from_iter(oldest.map(|it| it.1.clone()));
+        let mut dropped: Vec<_> = oldest.map(|it| it.1.clone()).collect();
 
         let copies = self.queues.iter_mut();
         dropped.extend(QueueCopy::limit_commands(copies, most_ranges, now));

@@ -130,7 +130,10 @@ impl Finished {
         now: Time,
     ) -> (Vec<FinishedIds>, Option<TaskId>) {
         let switch = self.switch.filter(|_| origin == PauseCommand::ORIGIN);
-        let mut list = Vec::from_iter(switch.map(|it| it.export(age(it.expires_at(), now))));
+        let mut list: Vec<_> = switch
+            .map(|it| it.export(age(it.expires_at(), now)))
+            .into_iter()
+            .collect();
         let mut ranges = self.ids.from((Instance(origin), number));
         for range in ranges.by_ref().take(most) {
             let origin = range.origin.0;

@@ -33,7 +33,9 @@ impl Former {
 
     pub(in crate::queues) fn remove(&mut self, tasks: impl Iterator<Item = TaskId> + Clone) {
         self.0.retain_mut(|store| {
-            tasks.clone().for_each(|id| drop(store.remove(id)));
+            for id in tasks.clone() {
+                drop(store.remove(id));
+            }
             store.len() > 0
         });
     }

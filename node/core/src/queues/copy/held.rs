@@ -27,7 +27,9 @@ pub(in crate::queues) struct Held {
 impl Held {
     pub(in crate::queues) fn of(ranges: impl IntoIterator<Item = IdRange>) -> Self {
         let mut held = Self::default();
-        ranges.into_iter().for_each(|it| held.insert(it));
+        for range in ranges {
+            held.insert(range);
+        }
         held
     }
 

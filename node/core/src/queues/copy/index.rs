@@ -173,9 +173,10 @@ fn find<V: Copy>(chunks: &VecDeque<Chunk<V>>, number: u64) -> (usize, Result<usi
         last => {
             let behind = (chunks[last].first() - number).div_ceil(CHUNK as u64);
             let guess = (last as u64).saturating_sub(behind) as usize;
-            match has_begun(&chunks[guess]) && !has_begun(&chunks[guess + 1]) {
-                true => guess,
-                false => chunks.partition_point(has_begun) - 1,
+            if has_begun(&chunks[guess]) && !has_begun(&chunks[guess + 1]) {
+                guess
+            } else {
+                chunks.partition_point(has_begun) - 1
             }
         }
     };

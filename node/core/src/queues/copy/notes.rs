@@ -87,9 +87,10 @@ impl Notes {
             }
             Note::Reason(_) => {}
         }
-        match notes == TaskNotes::default() {
-            true => self.remove(id),
-            false => drop(self.0.insert(id, notes)),
+        if notes == TaskNotes::default() {
+            self.remove(id);
+        } else {
+            self.0.insert(id, notes);
         }
     }
 
@@ -100,8 +101,11 @@ impl Notes {
     /// Exports a task's extra state, such as its remaining delay, for another copy of the queue.
     pub(super) fn export(&self, id: TaskId, now: Time) -> impl Iterator<Item = Note> + use<> {
         let notes = self.of(id);
-        let delay = notes.due_at.map(|at| millis_until(at, now));
-        let delay = delay.filter(|ms| *ms > 0).map(Note::Delay);
+        let delay = notes
+            .due_at
+            .map(|at| millis_until(at, now))
+            .filter(|ms| *ms > 0)
+            .map(Note::Delay);
         let progress = notes.progress.map(|mark| Note::Progress(Some(mark)));
         let suspect = notes.is_suspect.then_some(Note::Suspect);
         let mark = (notes.free_mark > 0).then_some(Note::FreeMark(notes.free_mark));

@@ -46,9 +46,10 @@ impl Order {
     }
 
     pub(super) fn part(self) -> Part {
-        match self < Self::PUSHED_START {
-            true => Part::Merged,
-            false => Part::Pushed,
+        if self < Self::PUSHED_START {
+            Part::Merged
+        } else {
+            Part::Pushed
         }
     }
 

@@ -145,8 +145,7 @@ impl Store {
 
     /// When the next failed or delayed task becomes ready.
     pub(in crate::queues) fn next_due(&self) -> Option<Time> {
-        let later = self.later.first().map(|it| it.0);
-        let later = later.map(|at| {
+        let later = self.later.first().map(|it| it.0).map(|at| {
             if at <= self.later_until {
                 Time::ZERO
             } else {
@@ -368,10 +367,18 @@ impl Store {
                 self.uncommitted_bytes -= task.cost();
             }
             State::Ready => ready.remove(task.order),
-            State::Later(at) => drop(self.later.remove(&(at, id))),
-            State::Delayed(at) => drop(self.delayed.remove(&(at, id))),
-            State::Reserved(until, _) => drop(self.reserved.remove(&(until, id))),
-            State::Given(_, since) => drop(self.given.remove(&(since, id))),
+            State::Later(at) => {
+                self.later.remove(&(at, id));
+            }
+            State::Delayed(at) => {
+                self.delayed.remove(&(at, id));
+            }
+            State::Reserved(until, _) => {
+                self.reserved.remove(&(until, id));
+            }
+            State::Given(_, since) => {
+                self.given.remove(&(since, id));
+            }
             State::Dead => {
                 self.dead.remove(task.order);
                 self.dead_bytes -= task.cost();
@@ -385,10 +392,18 @@ impl Store {
                 self.uncommitted_bytes += task.cost();
             }
             State::Ready => ready.insert(task.order),
-            State::Later(at) => drop(self.later.insert((at, id))),
-            State::Delayed(at) => drop(self.delayed.insert((at, id))),
-            State::Reserved(until, _) => drop(self.reserved.insert((until, id))),
-            State::Given(_, since) => drop(self.given.insert((since, id))),
+            State::Later(at) => {
+                self.later.insert((at, id));
+            }
+            State::Delayed(at) => {
+                self.delayed.insert((at, id));
+            }
+            State::Reserved(until, _) => {
+                self.reserved.insert((until, id));
+            }
+            State::Given(_, since) => {
+                self.given.insert((since, id));
+            }
             State::Dead => {
                 self.dead.insert(task.order);
                 self.dead_bytes += task.cost();
@@ -474,8 +489,10 @@ impl Store {
 
     /// The tasks that wait for a retry or for the end of a delay.
     pub(in crate::queues) fn postponed(&self) -> impl Iterator<Item = (TaskId, &Task)> {
-        let all = self.later.iter().chain(&self.delayed);
-        all.filter_map(|(_, id)| Some((*id, self.get(*id)?)))
+        self.later
+            .iter()
+            .chain(&self.delayed)
+            .filter_map(|(_, id)| Some((*id, self.get(*id)?)))
     }
 
     pub(in crate::queues) fn task_at(&self, order: Order) -> Option<&Task> {
@@ -488,8 +505,9 @@ impl Store {
     }
 
     fn at(&self, orders: impl Iterator<Item = Order>) -> impl Iterator<Item = (TaskId, &Task)> {
-        let tasks = orders.filter_map(|order| self.tasks.at(order));
-        tasks.map(|task| (task.id, task))
+        orders
+            .filter_map(|order| self.tasks.at(order))
+            .map(|task| (task.id, task))
     }
 
     /// The tasks after a position, in order.

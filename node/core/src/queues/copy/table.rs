@@ -119,9 +119,10 @@ impl Table {
 
     /// The tasks from a position on, in order.
     pub(super) fn from(&self, order: Order) -> impl Iterator<Item = &Task> {
-        let numbers = self.numbers.range(place(order).0..);
-        let tasks = numbers.flat_map(|number| &self.pages[number].tasks);
-        tasks.skip_while(move |task| task.order < order)
+        self.numbers
+            .range(place(order).0..)
+            .flat_map(|number| &self.pages[number].tasks)
+            .skip_while(move |task| task.order < order)
     }
 }
 
@@ -203,14 +204,16 @@ mod tests {
     #[test]
     fn a_task_takes_little_memory_and_returns_it() {
         let (mut table, count) = (Table::default(), 100_000);
-        (0..count)
-            .map(Order::from_key)
-            .for_each(|order| table.insert(task(order)));
+        for order in (0..count).map(Order::from_key) {
+            table.insert(task(order));
+        }
         assert!(bytes_of(&table) <= 100 * table.len());
         let done = (0..count)
             .filter(|order| order % 1000 != 0)
             .map(Order::from_key);
-        done.for_each(|order| assert!(table.remove(id(order)).is_some()));
+        for order in done {
+            assert!(table.remove(id(order)).is_some());
+        }
         assert!(bytes_of(&table) <= 1000 * table.len());
     }
 

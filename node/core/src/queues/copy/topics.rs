@@ -94,8 +94,9 @@ impl Topics {
     /// The positions of the messages in a lane, in order. A lane has at most one message of each
     /// topic.
     pub(super) fn heads(&self, lane: Lane) -> impl Iterator<Item = Order> {
-        let heads = self.heads.range((lane, Order::START)..=(lane, Order::MAX));
-        heads.map(|it| it.1)
+        self.heads
+            .range((lane, Order::START)..=(lane, Order::MAX))
+            .map(|it| it.1)
     }
 
     /// The client of the group that has messages in flight with the same topic as `task`.
@@ -106,10 +107,10 @@ impl Topics {
     /// The position of the first ready message with the same topic as `task`.
     pub(in crate::queues) fn next_behind(&self, task: &Task) -> Option<Order> {
         let topic = hash(task);
-        let mut ready = self
-            .ready
-            .range((topic, Order::START)..=(topic, Order::MAX));
-        ready.next().map(|it| it.0.1)
+        self.ready
+            .range((topic, Order::START)..=(topic, Order::MAX))
+            .next()
+            .map(|it| it.0.1)
     }
 
     fn holders_of(&self, topic: Topic) -> impl Iterator<Item = Option<WorkerId>> {
@@ -118,10 +119,10 @@ impl Topics {
     }
 
     fn head(&self, topic: Topic) -> Option<(Lane, Order)> {
-        let mut ready = self
+        let ((_, order), is_redelivered) = self
             .ready
-            .range((topic, Order::START)..=(topic, Order::MAX));
-        let ((_, order), is_redelivered) = ready.next()?;
+            .range((topic, Order::START)..=(topic, Order::MAX))
+            .next()?;
         let mut holders = self.holders_of(topic);
         let lane = match (holders.next(), holders.next()) {
             (Some(None), _) | (_, Some(_)) => return None,

@@ -146,7 +146,9 @@ impl Journal {
                 self.note_removed(queue, tasks, |id| store.cost(id));
             }
             Change::Attempt { id, .. } => self.rewrites.add(queue, *id),
-            Change::Reset => drop(self.positions.insert(queue.clone(), 0..0)),
+            Change::Reset => {
+                self.positions.insert(queue.clone(), 0..0);
+            }
             Change::Seen(_) | Change::Forget => {}
             Change::Add(retired) => match *retired {},
         }
@@ -181,10 +183,9 @@ impl Journal {
         changed
             .message_ids
             .extend(keys.filter(|it| !stored.keys.contains(it)));
-        piece
-            .finished
-            .iter()
-            .for_each(|ids| changed.finished.merge(ids, now));
+        for ids in &piece.finished {
+            changed.finished.merge(ids, now);
+        }
     }
 
     /// Notes that tasks are removed from a copy of the queue. A later batch erases their disk rows,
@@ -197,8 +198,10 @@ impl Journal {
     ) {
         let queues = &mut self.batches.next_mut().queues;
         let listed = &queues.entry(queue.clone()).or_default().listed;
-        let others = tasks.iter().filter(|id| !listed.contains(id));
-        let sizes = others.map(|id| (*id, bytes_of(*id)));
+        let sizes = tasks
+            .iter()
+            .filter(|id| !listed.contains(id))
+            .map(|id| (*id, bytes_of(*id)));
         self.erasures.add(queue, sizes);
     }
 
@@ -320,10 +323,10 @@ impl Journal {
                 self.positions.remove(queue);
             }
             let ids = changed.message_ids.iter().flat_map(|key| {
-                let ids = copies
+                copies
                     .iter()
-                    .filter_map(|it| it.deduplication.get(*key, now));
-                ids.map(|id| rows::message_id_row(id, clocks))
+                    .filter_map(|it| it.deduplication.get(*key, now))
+                    .map(|id| rows::message_id_row(id, clocks))
             });
 
             let ids = Vec::from_iter(ids);
@@ -369,9 +372,10 @@ impl Journal {
         batch: &mut Rows,
         now: Time,
     ) -> Option<TaskRow> {
-        match is_disputed(stores, id, now) {
-            true => self.disputed.insert(id),
-            false => self.disputed.remove(&id),
+        if is_disputed(stores, id, now) {
+            self.disputed.insert(id)
+        } else {
+            self.disputed.remove(&id)
         };
         let (store, task) = stores.iter().find_map(|it| Some((it, it.get(id)?)))?;
         let reserved = task
@@ -407,15 +411,21 @@ impl Journal {
             rows.replaces_finished = true;
             count = 0;
             changed.finished = Finished::default();
-            let all = copies.iter().flat_map(|it| it.finished.export(now));
-            all.flatten()
+            copies
+                .iter()
+                .flat_map(|it| it.finished.export(now))
+                .flatten()
                 .for_each(|it| changed.finished.merge(&it, now));
         }
 
         if !changed.finished.is_empty() {
-            let ids = changed.finished.export(now).into_iter().flatten();
-            let ids = ids.map(|it| rows::finished_row(it, batch.header.clocks));
-            let ids = ids.collect();
+            let ids = changed
+                .finished
+                .export(now)
+                .into_iter()
+                .flatten()
+                .map(|it| rows::finished_row(it, batch.header.clocks))
+                .collect();
             rows.finished.insert(batch.next_sequence(), ids);
             self.finished_rows.insert(queue.clone(), count + 1);
         }

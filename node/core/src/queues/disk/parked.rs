@@ -94,12 +94,12 @@ impl Parked {
             return;
         };
 
-        let ranges = ids.iter().flat_map(FinishedIds::id_ranges);
-        let done = Vec::from_iter(
-            ranges
-                .flat_map(|it| parked.store.within(it))
-                .take(BATCH_IDS),
-        );
+        let done: Vec<_> = ids
+            .iter()
+            .flat_map(FinishedIds::id_ranges)
+            .flat_map(|it| parked.store.within(it))
+            .take(BATCH_IDS)
+            .collect();
         self.behind
             .extend((done.len() == BATCH_IDS).then(|| queue.clone()));
         if !done.is_empty() {
@@ -122,9 +122,10 @@ impl Parked {
     ) -> BTreeMap<Bytes, QueueCopy> {
         self.parking.handle_mesh(mesh);
         let is_due = || has_node_gone || !self.is_needed(mesh);
-        match !self.is_empty() && is_due() {
-            true => std::mem::take(&mut self.queues),
-            false => BTreeMap::new(),
+        if !self.is_empty() && is_due() {
+            std::mem::take(&mut self.queues)
+        } else {
+            BTreeMap::new()
         }
     }
 }

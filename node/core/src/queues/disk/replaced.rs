@@ -47,8 +47,10 @@ impl Replaced {
         let moved = queue.starts_with(GROUP).then_some(moved);
         for id in tasks {
             let keys = copy.keys_of(std::iter::once(*id));
-            let same = keys.flat_map(|key| copy.deduplication.tasks(key));
-            let others = same.filter(|it| *it != id).map(|it| Successor::Task(*it));
+            let others = keys
+                .flat_map(|key| copy.deduplication.tasks(key))
+                .filter(|it| *it != id)
+                .map(|it| Successor::Task(*it));
             self.0.extend(others.chain(moved).map(|it| (*id, it)));
         }
     }
@@ -61,10 +63,14 @@ impl Replaced {
     /// tasks that replace them.
     pub(crate) fn waiting_for(&mut self, rows: &Rows) -> BTreeSet<(u64, u64)> {
         let forms = |id: TaskId| [Successor::Task(id), Successor::Origin(id.origin)];
-        let tasks = rows.queues.values().flat_map(|it| &it.tasks);
-        let added = tasks.filter(|it| it.1.is_some() && !self.0.is_empty());
-        let added = added.map(|&((origin, number), _)| TaskId { origin, number });
-        let mut unwritten = BTreeSet::from_iter(added.flat_map(forms));
+        let mut unwritten: BTreeSet<_> = rows
+            .queues
+            .values()
+            .flat_map(|it| &it.tasks)
+            .filter(|it| it.1.is_some() && !self.0.is_empty())
+            .map(|&((origin, number), _)| TaskId { origin, number })
+            .flat_map(forms)
+            .collect();
         // A task must stay on the disk until its replacement is written, and that replacement may
         // itself have been replaced. Follow such chains backwards, because later replacements come
         // later in the list.

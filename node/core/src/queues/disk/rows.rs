@@ -78,8 +78,10 @@ pub(in crate::queues) fn task_pieces(
                 .notes
                 .extend(notes.chain(retries).map(|note| (id, note)));
 
-            let age = clocks.elapsed.checked_sub(row.entered_at);
-            let age = age.filter(|_| row.entered_at > 0);
+            let age = clocks
+                .elapsed
+                .checked_sub(row.entered_at)
+                .filter(|_| row.entered_at > 0);
             piece.ages.extend(age.map(|ms| (id, ms)));
             let task = Carried {
                 id,
@@ -134,7 +136,11 @@ pub(super) fn message_id_row(id: MessageId, clocks: Clocks) -> MessageIdRow {
         key: id.key,
         at: clocks.elapsed.saturating_sub(id.age_ms.into()),
         is_closed: false,
-        tasks: Vec::from_iter(id.tasks.into_iter().map(|it| (it.origin, it.number))),
+        tasks: id
+            .tasks
+            .into_iter()
+            .map(|it| (it.origin, it.number))
+            .collect(),
     }
 }
 
@@ -144,6 +150,8 @@ fn message_id(row: MessageIdRow, clocks: Clocks) -> MessageId {
         key: row.key,
         age_ms: u32::try_from(clocks.elapsed.saturating_sub(row.at)).unwrap_or(u32::MAX),
         is_closed: false,
-        tasks: Vec::from_iter(tasks.map(|(origin, number)| TaskId { origin, number })),
+        tasks: tasks
+            .map(|(origin, number)| TaskId { origin, number })
+            .collect(),
     }
 }

@@ -37,10 +37,9 @@ impl Stored {
         now: Time,
     ) -> Self {
         let mut notes = Notes::default();
-        piece
-            .notes
-            .iter()
-            .for_each(|(id, note)| notes.add(*id, note, now));
+        for (id, note) in piece.notes.iter() {
+            notes.add(*id, note, now);
+        }
 
         let tasks = piece.tasks.iter().map(|it| &it.task).filter(|task| {
             let theirs = RowState {

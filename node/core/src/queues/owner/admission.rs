@@ -207,9 +207,10 @@ impl Admission {
             None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
         };
         let shared_bytes = limits.all_bytes.min(limits.shared_bytes);
-        let most = match queue == MESSAGES_OUTBOX {
-            true => limits.all_bytes / OUTBOX_SHARE,
-            false => usize::MAX,
+        let most = if queue == MESSAGES_OUTBOX {
+            limits.all_bytes / OUTBOX_SHARE
+        } else {
+            usize::MAX
         };
         let reserved = context.incoming.reserved(queue);
         let tasks = rule
@@ -306,11 +307,11 @@ impl Admission {
     /// with little memory.
     pub(super) fn count_usage(&mut self, context: &Context, queues: &Registry, replicas: usize) {
         let mut shared = vec![0; self.shared.len()];
-        let shares = queues
+        queues
             .active()
             .take_while(|_| !self.shared.is_empty())
-            .filter_map(|it| context.shares.find(it.name()));
-        shares.for_each(|share| shared[share] += 1);
+            .filter_map(|it| context.shares.find(it.name()))
+            .for_each(|share| shared[share] += 1);
         self.shared = shared;
         let open = queues.usage().open_bytes + context.incoming.all_reserved().bytes;
         if open < context.limits.all_bytes {
@@ -416,14 +417,17 @@ impl Admission {
 
         let counted = |it: &Store| it.dead_bytes().max(it.dead() * limits.min_task_bytes());
         let used = queues.open_bytes(context) + stores().map(counted).sum::<usize>();
-        self.room_bytes = match used > limit {
-            true => self.room_bytes.max(limit).max(used.saturating_sub(new)),
-            false => limit,
+        self.room_bytes = if used > limit {
+            self.room_bytes.max(limit).max(used.saturating_sub(new))
+        } else {
+            limit
         };
 
         let mut excess = used.saturating_sub(self.room_bytes);
-        let sizes = queues.active().filter(|_| excess > 0);
-        let sizes = sizes.map(|it| (it.store().dead_bytes(), it.name().clone()));
+        let sizes = queues
+            .active()
+            .filter(|_| excess > 0)
+            .map(|it| (it.store().dead_bytes(), it.name().clone()));
         let mut largest = BinaryHeap::from_iter(sizes);
         while excess.min(evictable) > 0
             && let Some((before @ 1.., queue)) = largest.pop()

@@ -107,8 +107,9 @@ impl QueueOwner {
                 origin: origin ^ mix(times) ^ mix(0),
                 number,
             });
-            let id = ids.find(|id| !again || !is_finished(*id));
-            let id = id.unwrap_or(TaskId { origin, number });
+            let id = ids
+                .find(|id| !again || !is_finished(*id))
+                .unwrap_or(TaskId { origin, number });
             let is_dead = row.notes.as_ref().is_some_and(|it| it.dead.is_some());
             let cost = row.body.len() + OVERHEAD_BYTES;
             capacity.next = NextTask {
@@ -162,7 +163,9 @@ impl QueueOwner {
     fn append(&mut self, context: &mut Context, queue: &Bytes, pieces: Vec<Piece>) {
         let owned = self.queues.open(context, queue);
         let before = owned.store().bytes();
-        pieces.into_iter().for_each(|it| owned.append(context, it));
+        for piece in pieces {
+            owned.append(context, piece);
+        }
         let added = owned.store().bytes() - before;
         self.admission.take(added);
         self.advance(context, queue);

@@ -215,7 +215,7 @@ impl QueueOwner {
             .all()
             .iter()
             .filter(|it| it.1.delays_handoff(context, peer));
-        for queue in Vec::from_iter(delayed.map(|it| it.0.clone())) {
+        for queue in delayed.map(|it| it.0.clone()).collect::<Vec<_>>() {
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.note_same_ring(peer);
             }

@@ -82,8 +82,10 @@ impl Search {
 
             // The targets are sorted, so the last match has the longest prefix.
             let topic = topic_of(&task.body);
-            let mut targets = self.targets.iter();
-            let target = targets.rfind(|it| topic.starts_with(prefix_of(it)));
+            let target = self
+                .targets
+                .iter()
+                .rfind(|it| topic.starts_with(prefix_of(it)));
             match target.filter(|_| task.state() != State::Dead) {
                 Some(target) => {
                     messages.push((id, target.clone()));
@@ -119,10 +121,14 @@ impl QueueOwner {
             return Vec::new();
         }
         let now = context.awake_time();
-        let joined = own.iter().chain(&unattended);
-        let joined = joined.filter_map(|it| it.joined_at(consumer));
-        let attended = own.iter().map(|it| it.name());
-        let attended = attended.filter_map(|it| self.presence.attended_since(it));
+        let joined = own
+            .iter()
+            .chain(&unattended)
+            .filter_map(|it| it.joined_at(consumer));
+        let attended = own
+            .iter()
+            .map(|it| it.name())
+            .filter_map(|it| self.presence.attended_since(it));
         let started_at = joined.chain(attended).min();
 
         let mut found = Vec::new();
@@ -140,8 +146,13 @@ impl QueueOwner {
                 continue;
             }
 
-            let running = own.iter().filter(|it| !it.is_paused()).map(|it| it.name());
-            let targets = Vec::from_iter(running.filter(|it| overlap(it, name)).cloned());
+            let targets: Vec<_> = own
+                .iter()
+                .filter(|it| !it.is_paused())
+                .map(|it| it.name())
+                .filter(|it| overlap(it, name))
+                .cloned()
+                .collect();
             if targets.is_empty() {
                 continue;
             }
@@ -170,9 +181,10 @@ impl QueueOwner {
     pub(super) fn unordered_until(&mut self, context: &Context, queue: &Bytes) -> Option<Order> {
         let consumer = self.consumer_of_group(queue);
         let all = consumer.map_or(Vec::new(), |it| self.former_queues(context, queue, it, &[]));
-        let former = all.iter().find(|it| it.name == queue);
-        let former = former.filter(|it| !it.messages.is_empty() || it.is_cut);
-        former.map(|it| it.searched)
+        all.iter()
+            .find(|it| it.name == queue)
+            .filter(|it| !it.messages.is_empty() || it.is_cut)
+            .map(|it| it.searched)
     }
 
     /// Moves the next inherited messages of the queue `from` to the consumer's queue `to`.

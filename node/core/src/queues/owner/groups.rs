@@ -94,11 +94,13 @@ impl Groups {
     /// must stay during a long absence. The owner needs `is_durable` for this, because such a
     /// subscriber registers like any client that does not ack.
     pub(super) fn note_durable(&mut self, queues: &Registry, is_durable: impl Fn(&[u8]) -> bool) {
-        let groups = queues.all().range(Bytes::from_static(GROUP)..);
-        let groups = groups.take_while(|it| it.0.starts_with(GROUP));
-        let durable = groups.filter(|(name, owned)| {
-            !owned.activity().has_acks() && owned.workers().is_empty() && is_durable(name)
-        });
+        let durable = queues
+            .all()
+            .range(Bytes::from_static(GROUP)..)
+            .take_while(|it| it.0.starts_with(GROUP))
+            .filter(|(name, owned)| {
+                !owned.activity().has_acks() && owned.workers().is_empty() && is_durable(name)
+            });
         self.durable = durable.map(|it| it.0.clone()).collect();
     }
 
@@ -186,9 +188,10 @@ impl Groups {
             return None;
         };
 
-        let pause = match owned.store().len() <= SHORT_BACKLOG {
-            true => GROUP_MOVE_EVERY,
-            false => GROUP_ABANDONED_AFTER,
+        let pause = if owned.store().len() <= SHORT_BACKLOG {
+            GROUP_MOVE_EVERY
+        } else {
+            GROUP_ABANDONED_AFTER
         };
         let may_move = context.awake_time() >= owned.activity().reviewed_at() + pause
             && !owned.is_paused()
@@ -205,7 +208,9 @@ impl Groups {
     pub(super) fn end_review(&mut self, context: &mut Context, owned: &OwnedQueue, review: Review) {
         match review.rest(owned).next() {
             None => review.report(context, owned.name()),
-            Some(_) => drop(self.reviews.insert(owned.name().clone(), review)),
+            Some(_) => {
+                self.reviews.insert(owned.name().clone(), review);
+            }
         }
     }
 
@@ -219,9 +224,10 @@ impl Groups {
     fn has_ended(&self, context: &Context, owned: &OwnedQueue) -> bool {
         let has_credit = owned.activity().has_acks() || self.durable.contains(owned.name());
         let absence = context.rule(owned.name()).absence_for(has_credit);
-        let time = match has_credit {
-            true => GROUP_BACKLOG_LIFETIME.max(absence.unwrap_or_default()),
-            false => absence.unwrap_or_default(),
+        let time = if has_credit {
+            GROUP_BACKLOG_LIFETIME.max(absence.unwrap_or_default())
+        } else {
+            absence.unwrap_or_default()
         };
         owned.activity().unattended_for(context.awake_time()) >= time
             && !self.may_return(context.now)
@@ -237,9 +243,12 @@ impl Groups {
         needs_room: bool,
     ) -> Vec<&'a [u8]> {
         let absence = |it: &OwnedQueue| it.activity().unattended_for(context.awake_time());
-        let is_over = |owned: &OwnedQueue| match needs_room {
-            true => self.is_abandoned(context, owned),
-            false => self.has_ended(context, owned),
+        let is_over = |owned: &OwnedQueue| {
+            if needs_room {
+                self.is_abandoned(context, owned)
+            } else {
+                self.has_ended(context, owned)
+            }
         };
         siblings(queues, owned.name())
             .filter(|it| it.workers().is_empty() && absence(it) < absence(owned) && !is_over(it))
@@ -364,9 +373,12 @@ impl Review {
 /// is sorted by these prefixes.
 fn siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<Item = &'a OwnedQueue> {
     let all = name(parts(queue).unwrap_or_default().0, b"");
-    let others = queues.all().range(all.clone()..);
-    let others = others.take_while(move |(name, _)| name.starts_with(&all));
-    others.filter(move |it| it.0 != queue).map(|it| it.1)
+    queues
+        .all()
+        .range(all.clone()..)
+        .take_while(move |(name, _)| name.starts_with(&all))
+        .filter(move |it| it.0 != queue)
+        .map(|it| it.1)
 }
 
 /// The names of the [`siblings`] that have clients.
@@ -400,8 +412,10 @@ fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallb
         // Choose the queue with the longest prefix that matches the topic. That is the last match,
         // because the prefixes are sorted.
         let last = index.ids(found).last();
-        let fallback = last.and_then(|number| others.get(*number as usize));
-        let fallback = fallback.copied().cloned();
+        let fallback = last
+            .and_then(|number| others.get(*number as usize))
+            .copied()
+            .cloned();
         by_fallback.entry(fallback).or_default().push(id);
     }
 

@@ -93,7 +93,7 @@ impl QueueOwner {
     /// usually triggers such an answer, but no ack comes if, for example, the queue has moved to
     /// another node.
     pub(super) fn check_unconfirmed(&mut self, context: &mut Context) {
-        for queue in Vec::from_iter(self.unconfirmed.queues.keys().cloned()) {
+        for queue in self.unconfirmed.queues.keys().cloned().collect::<Vec<_>>() {
             let owned = self.queues.get_mut(&queue);
             self.unconfirmed.release(context, &queue, owned);
         }

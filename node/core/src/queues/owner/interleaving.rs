@@ -49,9 +49,10 @@ impl QueueOwner {
             return;
         };
         let is_attended = !owned.workers().is_empty();
-        let consumer = match is_attended {
-            true => owned.only_consumer(),
-            false => self.consumer_of_group(queue),
+        let consumer = if is_attended {
+            owned.only_consumer()
+        } else {
+            self.consumer_of_group(queue)
         };
         let Some(consumer) = consumer else {
             self.give(context, queue, usize::MAX);
@@ -88,7 +89,7 @@ impl QueueOwner {
         names: &[Bytes],
         former: &[Former],
     ) -> bool {
-        let mut inherited = Vec::from_iter(former.iter().map(|it| &it.messages[..]));
+        let mut inherited: Vec<_> = former.iter().map(|it| &it.messages[..]).collect();
         for run in plan.chunk_by(|one, next| one == next) {
             let name = &names[run[0]];
             let Some(index) = run[0].checked_sub(names.len() - former.len()) else {
@@ -101,7 +102,7 @@ impl QueueOwner {
             let (due, rest) = inherited[index].split_at(run.len());
             inherited[index] = rest;
             for messages in due.chunk_by(|one, next| one.1 == next.1) {
-                let ids = Vec::from_iter(messages.iter().map(|it| it.0));
+                let ids: Vec<_> = messages.iter().map(|it| it.0).collect();
                 let target = &messages[0].1;
                 self.inherit(context, name, target, &ids);
                 if self.give(context, target, ids.len()) < ids.len() {
@@ -155,8 +156,9 @@ impl QueueOwner {
     /// For each of the next deliveries, its queue as an index of `names`, which end with those of
     /// `former`. Also returns whether another step could plan more.
     fn plan(&self, context: &Context, names: &[Bytes], former: &[Former]) -> (Vec<usize>, bool) {
-        let own = names[..names.len() - former.len()].iter();
-        let own = own.map(|it| self.lane(context, it, None));
+        let own = names[..names.len() - former.len()]
+            .iter()
+            .map(|it| self.lane(context, it, None));
         let inherited = former
             .iter()
             .map(|it| self.lane(context, &it.name, Some(it)));
@@ -219,8 +221,10 @@ fn next_lane(context: &Context, lanes: &[Lane]) -> Option<usize> {
 
     // After a merge of copies, queues can disagree on the order of origins, and form a circle.
     for _ in lanes {
-        let earlier = (0..).zip(lanes).filter(|it| it.0 != index);
-        let earlier = earlier.filter(|(_, it)| it.has_earlier(head.id));
+        let earlier = (0..)
+            .zip(lanes)
+            .filter(|it| it.0 != index)
+            .filter(|(_, it)| it.has_earlier(head.id));
         match earlier.min_by_key(|(_, it)| it.head.map(|it| it.id.number)) {
             Some((at, lane)) => {
                 head = lane.head?;
@@ -230,8 +234,10 @@ fn next_lane(context: &Context, lanes: &[Lane]) -> Option<usize> {
         }
     }
 
-    let mut incoming = lanes.iter().filter(|it| it.is_incoming);
-    let must_wait = incoming.any(|it| context.incoming.holds_back(it.owned.name(), head.id));
+    let must_wait = lanes
+        .iter()
+        .filter(|it| it.is_incoming)
+        .any(|it| context.incoming.holds_back(it.owned.name(), head.id));
     (!must_wait).then_some(index)
 }
 

@@ -79,12 +79,16 @@ impl QueueOwner {
         sought.extend(done.into_iter().map(|id| (id, None)));
         self.expire_abandoned(context, worker_id, &sought);
 
-        let all = self.queues.all().iter();
-        let found = all.map(|(queue, it)| (queue, delivered(it.store(), &sought)));
-        let found = found.filter(|(queue, tasks)| {
-            !tasks.is_empty() && scope.as_ref().is_none_or(|it| it.allows(queue))
-        });
-        let found = Vec::from_iter(found.map(|(queue, tasks)| (queue.clone(), tasks)));
+        let found: Vec<_> = self
+            .queues
+            .all()
+            .iter()
+            .map(|(queue, it)| (queue, delivered(it.store(), &sought)))
+            .filter(|(queue, tasks)| {
+                !tasks.is_empty() && scope.as_ref().is_none_or(|it| it.allows(queue))
+            })
+            .map(|(queue, tasks)| (queue.clone(), tasks))
+            .collect();
         let (node, worker) = worker_id;
         for (queue, mut tasks) in found {
             let owned = self.queues.open(context, &queue);
@@ -103,7 +107,11 @@ impl QueueOwner {
                 None => true,
             });
 
-            let done = Vec::from_iter(tasks.iter().copied().filter(|id| sought[id].is_none()));
+            let done: Vec<_> = tasks
+                .iter()
+                .copied()
+                .filter(|id| sought[id].is_none())
+                .collect();
             if !done.is_empty() {
                 self.handle_done(context, node, &queue, worker_id, done);
             }
@@ -144,7 +152,9 @@ fn delivered(store: &Store, sought: &Sought) -> Vec<TaskId> {
     if store.len() >= sought.len() {
         return sought.keys().copied().filter(is_delivered).collect();
     }
-    let ids = store.iter().map(|(id, _)| id);
-    ids.filter(|id| sought.contains_key(id) && is_delivered(id))
+    store
+        .iter()
+        .map(|(id, _)| id)
+        .filter(|id| sought.contains_key(id) && is_delivered(id))
         .collect()
 }

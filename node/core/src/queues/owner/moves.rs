@@ -45,8 +45,9 @@ impl Moves {
         let old = tasks
             .iter()
             .filter_map(|id| Some((store.get(*id)?.first(), *id)));
-        let pairs = old.zip(pieces.iter().flat_map(Piece::ids));
-        let messages = pairs.map(|((first, old), new)| Moved { first, old, new });
+        let messages = old
+            .zip(pieces.iter().flat_map(Piece::ids))
+            .map(|((first, old), new)| Moved { first, old, new });
         self.0.push_back(Move {
             from: from.clone(),
             to: to.clone(),

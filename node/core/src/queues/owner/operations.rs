@@ -77,8 +77,9 @@ impl QueueOwner {
         max: usize,
         now: Time,
     ) -> Vec<WaitingTask> {
-        let owned = self.queues.get_active(queue).into_iter();
-        owned
+        self.queues
+            .get_active(queue)
+            .into_iter()
             .flat_map(|it| waiting(it.store().iter(), now))
             .take(max)
             .collect()
@@ -93,8 +94,9 @@ impl QueueOwner {
         let Some(store) = self.queues.get_active(queue).map(|it| it.store()) else {
             return Vec::new();
         };
-        let tasks = store.iter();
-        let tasks = tasks.filter(|it| !matches!(it.1.state(), State::Delayed(_)));
+        let tasks = store
+            .iter()
+            .filter(|it| !matches!(it.1.state(), State::Delayed(_)));
         // Stop after the last ready task, so that a long tail of delayed tasks is not searched.
         waiting(tasks, now).take(max.min(store.ready())).collect()
     }
@@ -106,8 +108,11 @@ impl QueueOwner {
         max: usize,
         now: Time,
     ) -> Vec<WaitingTask> {
-        let owned = self.queues.get_active(queue).into_iter();
-        let tasks = owned.flat_map(|it| it.store().delayed_tasks());
+        let tasks = self
+            .queues
+            .get_active(queue)
+            .into_iter()
+            .flat_map(|it| it.store().delayed_tasks());
         waiting(tasks, now).take(max).collect()
     }
 
@@ -204,7 +209,7 @@ impl QueueOwner {
                 .capacity_of(context, &self.queues, owned.name());
             (owned.name().clone(), capacity.usage(owned.store()))
         };
-        let mut queues = Vec::from_iter(self.queues.active().map(usage));
+        let mut queues: Vec<_> = self.queues.active().map(usage).collect();
         queues.sort_by(|a, b| b.1.total_cmp(&a.1));
         queues.truncate(max);
         queues
@@ -214,32 +219,37 @@ impl QueueOwner {
     /// waiting time.
     pub(in crate::queues) fn oldest(&self, max: usize, now: Time) -> Vec<(Bytes, Time)> {
         let age = |it: &OwnedQueue| Some((it.name().clone(), it.store().longest_wait(now)?));
-        let mut queues = Vec::from_iter(self.in_service().filter_map(age));
+        let mut queues: Vec<_> = self.in_service().filter_map(age).collect();
         queues.sort_by_key(|it| Reverse(it.1));
         queues.truncate(max);
         queues
     }
 
     pub(in crate::queues) fn longest_job(&self, context: &Context) -> Time {
-        let jobs = self
-            .queues
+        self.queues
             .active()
-            .filter_map(|it| it.longest_job(context));
-        jobs.map(|it| it.age).max().unwrap_or_default()
+            .filter_map(|it| it.longest_job(context))
+            .map(|it| it.age)
+            .max()
+            .unwrap_or_default()
     }
 
     pub(in crate::queues) fn longest_block(&self, context: &Context) -> Time {
-        let topics = self
-            .queues
+        self.queues
             .active()
-            .filter_map(|it| it.blocked_topic(context));
-        topics.map(|it| it.age).max().unwrap_or_default()
+            .filter_map(|it| it.blocked_topic(context))
+            .map(|it| it.age)
+            .max()
+            .unwrap_or_default()
     }
 
     pub(in crate::queues) fn longest_failure(&self, context: &Context) -> Time {
         let queues = self.queues.active();
-        let tasks = queues.filter_map(|it| it.failing_task(context));
-        tasks.map(|it| it.age).max().unwrap_or_default()
+        queues
+            .filter_map(|it| it.failing_task(context))
+            .map(|it| it.age)
+            .max()
+            .unwrap_or_default()
     }
 
     /// The queues that this node refuses, because it has too many queues.

@@ -352,9 +352,9 @@ impl OwnedQueue {
     /// Sets tasks to "in flight at an unknown worker", so that a report of their failure is
     /// accepted whichever worker it names.
     pub(super) fn give_to_nobody(&mut self, tasks: &[TaskId], now: Awake) {
-        tasks
-            .iter()
-            .for_each(|id| self.copy.states().set(*id, State::Given(None, now)));
+        for id in tasks.iter() {
+            self.copy.states().set(*id, State::Given(None, now));
+        }
     }
 
     pub(super) fn handle_failed(&mut self, context: &mut Context, report: FailureReport<'_>) {

@@ -253,9 +253,12 @@ impl Registry {
     /// differences get repaired. If either node has wrongly considered the other dead, `to` may
     /// have promoted a replica, or missed a request to remove one.
     fn list_replicas(&self, context: &mut Context, to: Instance) {
-        let queues = self.queues.values();
-        let queues = queues.filter(|it| it.feeds().nodes().any(|node| node == to));
-        let queues = queues.map(|it| Compat(it.name().clone())).collect();
+        let queues = self
+            .queues
+            .values()
+            .filter(|it| it.feeds().nodes().any(|node| node == to))
+            .map(|it| Compat(it.name().clone()))
+            .collect();
         context.send(to, Message::Replicas(queues));
     }
 
@@ -272,16 +275,20 @@ impl Registry {
         } else {
             RESTING_VISITS
         };
-        let later = self
+        let in_turn = self
             .queues
-            .range::<Bytes, _>((Excluded(&self.turn), Unbounded));
-        let in_turn = later.chain(self.queues.range::<Bytes, _>(..=&self.turn));
-        for queue in Vec::from_iter(in_turn.take(count).map(|it| it.0.clone())) {
+            .range::<Bytes, _>((Excluded(&self.turn), Unbounded))
+            .chain(self.queues.range::<Bytes, _>(..=&self.turn));
+        for queue in in_turn
+            .take(count)
+            .map(|it| it.0.clone())
+            .collect::<Vec<_>>()
+        {
             self.get_mut(&queue);
             self.turn = queue;
         }
 
-        let due = Vec::from_iter(self.schedule.awake().iter().cloned());
+        let due: Vec<_> = self.schedule.awake().iter().cloned().collect();
         for queue in &due {
             let owned = self
                 .queues
@@ -323,9 +330,10 @@ impl Registry {
         queue: &Bytes,
         refused: usize,
     ) {
-        let dormant_after = match self.active_len() > context.limits.queues / 2 {
-            true => DORMANT_AFTER_IF_MANY,
-            false => DORMANT_AFTER,
+        let dormant_after = if self.active_len() > context.limits.queues / 2 {
+            DORMANT_AFTER_IF_MANY
+        } else {
+            DORMANT_AFTER
         };
         // While the node refuses new queues because it has too many, treat a queue with only dead
         // letters as empty. Evicting it makes room for a new queue.
@@ -392,11 +400,12 @@ impl Registry {
 
     /// The names of the idle queues for which `is_meant` holds, least recently used first.
     fn idle_by_age(&self, is_meant: impl Fn(&OwnedQueue) -> bool) -> Vec<Bytes> {
-        let idle = self
+        let mut idle: Vec<_> = self
             .queues
             .values()
-            .filter(|it| it.is_idle() && is_meant(it));
-        let mut idle = Vec::from_iter(idle.map(|it| (it.activity().used_at(), it.name())));
+            .filter(|it| it.is_idle() && is_meant(it))
+            .map(|it| (it.activity().used_at(), it.name()))
+            .collect();
         idle.sort_unstable();
         idle.into_iter().map(|it| it.1.clone()).collect()
     }
@@ -481,7 +490,7 @@ mod tests {
             due
         };
         let all = check(0);
-        let mut visited = Vec::from_iter((0..10).flat_map(|_| check(0)));
+        let mut visited: Vec<_> = (0..10).flat_map(|_| check(0)).collect();
         visited.sort();
         assert_eq!(visited, all);
         let due = check(1);

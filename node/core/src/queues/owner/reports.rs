@@ -40,12 +40,18 @@ impl QueueOwner {
         node: Instance,
         registrations: Vec<Registration>,
     ) {
-        let listed = registrations.iter().map(|it| (&it.queue, it.worker));
-        let listed: HashSet<_> = listed.collect();
+        let listed: HashSet<_> = registrations
+            .iter()
+            .map(|it| (&it.queue, it.worker))
+            .collect();
         let mut gone = Vec::new();
         for (queue, owned) in self.queues.all() {
-            let workers = owned.workers().of_node(node).into_iter().map(|it| it.1);
-            let missing = workers.filter(|worker| !listed.contains(&(queue, *worker)));
+            let missing = owned
+                .workers()
+                .of_node(node)
+                .into_iter()
+                .map(|it| it.1)
+                .filter(|worker| !listed.contains(&(queue, *worker)));
             let end = |worker| Registration::end(queue.clone(), worker, Vec::new(), u64::MAX);
             gone.extend(missing.map(end));
         }

@@ -118,7 +118,12 @@ impl Budget {
     }
 
     fn wake_all(&self, context: &mut Context) {
-        let pushers = BTreeSet::from_iter(self.pushers.keys().copied()).into_iter();
+        let pushers = self
+            .pushers
+            .keys()
+            .copied()
+            .collect::<BTreeSet<_>>()
+            .into_iter();
         context.outputs.extend(pushers.map(Output::Client));
     }
 

@@ -106,8 +106,10 @@ impl Pushes {
 
     /// Whether a publisher must wait for a group. `Output::Client` follows when it may continue.
     pub(crate) fn slows(&self, client: ClientId) -> bool {
-        let mut later = self.slowed.range((client, Bytes::new())..);
-        later.next().is_some_and(|it| it.0 == client)
+        self.slowed
+            .range((client, Bytes::new())..)
+            .next()
+            .is_some_and(|it| it.0 == client)
     }
 
     /// Lets the publishers continue whose groups have caught up, are full or have stalled.

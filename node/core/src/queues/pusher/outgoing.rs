@@ -386,7 +386,9 @@ impl Outgoing {
     /// them. Tasks that were sent before are flagged as possible duplicates.
     fn rewind(&mut self) {
         let sent = self.tasks.iter_mut().take(self.sent);
-        sent.for_each(|push| push.task.again = true);
+        for push in sent {
+            push.task.again = true;
+        }
         self.sent = 0;
         self.sent_bytes = 0;
         self.last = 0;
@@ -407,8 +409,7 @@ impl Outgoing {
             self.sent += 1;
             self.sent_bytes += push.task.body.len();
             bytes += push.task.body.len();
-            let previous = push.previous_at_edge();
-            let previous = previous.unwrap_or(push.previous);
+            let previous = push.previous_at_edge().unwrap_or(push.previous);
             let task = push.task.clone();
             tasks.push(NewEntry { previous, task });
         }
@@ -420,11 +421,13 @@ impl Outgoing {
     /// `first` on. It has the idempotency key and delay of each push that asks for an ack, and the
     /// age of each task from an edge.
     fn acked_from(&self, first: usize, now: Time) -> Trailing<AckedTask> {
-        let sent = self.tasks.range(first..self.sent);
-        let sent = sent.filter_map(|push| match &push.source {
-            Source::Acked(_, acked) => Some((push.task.number, acked)),
-            _ => None,
-        });
+        let sent = self
+            .tasks
+            .range(first..self.sent)
+            .filter_map(|push| match &push.source {
+                Source::Acked(_, acked) => Some((push.task.number, acked)),
+                _ => None,
+            });
         let ages = sent.clone().filter_map(|(number, acked)| {
             acked.previous?;
             AckedTask::of_age(number, acked.age + now.checked_sub(acked.due_at)?)

@@ -57,7 +57,9 @@ impl Refusals {
         };
         match refused.get(&push.queue) {
             Some(first) if *first != push.id.id => return false,
-            Some(_) if has_room => _ = refused.remove(&push.queue),
+            Some(_) if has_room => {
+                refused.remove(&push.queue);
+            }
             None if !has_room && refused.len() < MAX_QUEUES => {
                 refused.insert(push.queue.clone(), push.id.id.clone());
             }

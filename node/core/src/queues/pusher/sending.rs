@@ -50,7 +50,9 @@ impl Pushes {
     pub(super) fn share_progress(&mut self, context: &Context, queue: &Bytes) {
         if let Some(stem) = groups::stem(queue) {
             let queues = self.group_mut(&stem);
-            queues.for_each(|(_, it)| it.note_progress(context.awake_time()));
+            for (_, it) in queues {
+                it.note_progress(context.awake_time());
+            }
         }
     }
 
@@ -61,15 +63,21 @@ impl Pushes {
 
     fn send_group(&mut self, context: &mut Context, stem: &Bytes) {
         let mut queues = Vec::from_iter(self.group_mut(stem));
-        let unsent = queues.iter().map(|it| it.1.first_unsent()).enumerate();
-        let mut unsent = BTreeSet::from_iter(unsent.filter_map(|(index, it)| Some((it?, index))));
+        let mut unsent: BTreeSet<_> = queues
+            .iter()
+            .map(|it| it.1.first_unsent())
+            .enumerate()
+            .filter_map(|(index, it)| Some((it?, index)))
+            .collect();
 
         while let Some((_, index)) = unsent.pop_first() {
             let (queue, outgoing) = &mut queues[index];
             let end = unsent.first().map_or(u64::MAX, |it| it.0);
             outgoing.send(context, queue, end);
             match outgoing.first_unsent() {
-                Some(number) if number > end => drop(unsent.insert((number, index))),
+                Some(number) if number > end => {
+                    unsent.insert((number, index));
+                }
                 // Its window is used up. The others wait for it, unless the queue is full: it may
                 // have no consumer.
                 Some(_) if !outgoing.is_full() => return,

@@ -130,8 +130,10 @@ impl Spares {
     /// count and size of the tasks that are not merged yet.
     pub(in crate::queues) fn merging(&self) -> impl Iterator<Item = (&Bytes, Amount)> {
         self.queues.iter().flat_map(|(queue, spares)| {
-            let merged = spares.iter().filter(|it| it.is_merged());
-            merged.map(move |it| (queue, it.stores().map(Store::amount).sum()))
+            spares
+                .iter()
+                .filter(|it| it.is_merged())
+                .map(move |it| (queue, it.stores().map(Store::amount).sum()))
         })
     }
 
@@ -173,9 +175,10 @@ impl Spares {
             if is_over {
                 spares.remove(0);
             }
-            match spares.is_empty() {
-                true => drop(self.queues.remove(&queue)),
-                false => self.turns.push(&queue),
+            if spares.is_empty() {
+                self.queues.remove(&queue);
+            } else {
+                self.turns.push(&queue)
             }
             if let Some(piece) = piece {
                 return Some((queue, piece));
@@ -235,18 +238,26 @@ impl Spare {
                 (Some(read.piece), read.is_last && former.stores().is_empty())
             }
             Fate::Drop { owner, parks } => {
-                let tasks = copy.store.iter().take(context.steps.allowance());
-                let tasks = Vec::from_iter(tasks.map(|it| it.0));
+                let tasks: Vec<_> = copy
+                    .store
+                    .iter()
+                    .take(context.steps.allowance())
+                    .map(|it| it.0)
+                    .collect();
                 context.steps.spend(tasks.len());
 
                 // If this copy has no idempotency keys, look up the keys and finished ids of its
                 // tasks in the queue's current replica. When an owner restarts the replication,
                 // only the old tasks move to this copy, while their keys and ids stay in the
                 // replica.
-                let ids = replica_of(*owner, queue).filter(|_| copy.deduplication.is_empty());
-                let ids = ids.unwrap_or(copy);
-                let moved = tasks.iter().filter(|id| !ids.finished.contains(**id));
-                let moved = Vec::from_iter(moved.copied());
+                let ids = replica_of(*owner, queue)
+                    .filter(|_| copy.deduplication.is_empty())
+                    .unwrap_or(copy);
+                let moved: Vec<_> = tasks
+                    .iter()
+                    .filter(|id| !ids.finished.contains(**id))
+                    .copied()
+                    .collect();
                 if let Some(journal) = &mut context.journal {
                     journal.note_gone(*owner, queue, ids, &moved);
                     journal.note_removed(queue, &tasks, |id| copy.store.cost(id));

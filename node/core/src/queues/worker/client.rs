@@ -90,10 +90,11 @@ impl Worker {
         context: &Context,
         now: Time,
     ) -> impl Iterator<Item = &Bytes> {
-        let messages = self.in_flight.values();
-        let messages = messages.filter(|it| it.queue.starts_with(GROUP));
-        let jobs = messages.filter(move |it| now < it.late_at(context.rule(&it.queue).time));
-        jobs.map(|it| &it.queue)
+        self.in_flight
+            .values()
+            .filter(|it| it.queue.starts_with(GROUP))
+            .filter(move |it| now < it.late_at(context.rule(&it.queue).time))
+            .map(|it| &it.queue)
     }
 
     /// The worker's tasks with their queues, in no order.
@@ -103,8 +104,10 @@ impl Worker {
 
     /// The queue of each task on which the worker has reported no progress.
     pub(super) fn unreported(&self) -> impl Iterator<Item = &Bytes> {
-        let tasks = self.in_flight.values();
-        tasks.filter(|it| it.reported.is_none()).map(|it| &it.queue)
+        self.in_flight
+            .values()
+            .filter(|it| it.reported.is_none())
+            .map(|it| &it.queue)
     }
 
     /// The queue of a task, if the worker has the task.
@@ -125,9 +128,10 @@ impl Worker {
     }
 
     pub(super) fn set_silent(&mut self, queue: &Bytes, is_silent: bool) {
-        match is_silent {
-            true => self.silent.begin(queue.clone()),
-            false => self.silent.end(queue),
+        if is_silent {
+            self.silent.begin(queue.clone())
+        } else {
+            self.silent.end(queue)
         }
     }
 
@@ -149,11 +153,14 @@ impl Worker {
     /// not yet written to a worker that does not ack, because the worker will still get them.
     fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
         let unwritten = self.backlog.unwritten(&self.silent);
-        let in_flight = self.in_flight.iter_mut();
-        let written = in_flight.filter(|(id, _)| !unwritten.contains(id));
-        let late = written.map(|(_, it)| it).filter(|task| {
-            !task.is_late && !task.is_held && task.queue == *queue && task.late_at(time) <= now
-        });
+        let late = self
+            .in_flight
+            .iter_mut()
+            .filter(|(id, _)| !unwritten.contains(id))
+            .map(|(_, it)| it)
+            .filter(|task| {
+                !task.is_late && !task.is_held && task.queue == *queue && task.late_at(time) <= now
+            });
         late.map(|it| it.is_late = true).count() > 0
     }
 
@@ -188,9 +195,12 @@ impl Worker {
 
     /// The tasks of a queue that use the worker's credit, sorted.
     fn holding(&self, queue: &Bytes) -> Vec<TaskId> {
-        let tasks = self.in_flight.iter();
-        let tasks = tasks.filter(|(_, it)| it.queue == *queue && !it.is_late);
-        let mut holding: Vec<TaskId> = tasks.map(|(id, _)| *id).collect();
+        let mut holding: Vec<TaskId> = self
+            .in_flight
+            .iter()
+            .filter(|(_, it)| it.queue == *queue && !it.is_late)
+            .map(|(id, _)| *id)
+            .collect();
         holding.sort_unstable();
         holding
     }
@@ -232,8 +242,10 @@ impl Worker {
         }
         self.given = self.given.next();
 
-        let in_flight = self.in_flight.entry(task.id);
-        let in_flight = in_flight.or_insert_with(|| InFlight::new(queue, self.given, now));
+        let in_flight = self
+            .in_flight
+            .entry(task.id)
+            .or_insert_with(|| InFlight::new(queue, self.given, now));
         let is_silent = self.silent.is_of(queue);
         in_flight.is_held = !is_silent && self.isolation.holds(&task);
         in_flight.times += u32::from(!in_flight.is_held);
@@ -358,8 +370,11 @@ impl Worker {
     /// The first task that is held back from the worker, as its position in the order of arrival.
     /// Tasks are held back so that a task suspected of crashing workers runs alone.
     pub(super) fn first_held(&self) -> Option<ArrivalSeq> {
-        let held = self.in_flight.values().filter(|it| it.is_held);
-        held.map(|it| it.number).min()
+        self.in_flight
+            .values()
+            .filter(|it| it.is_held)
+            .map(|it| it.number)
+            .min()
     }
 
     /// Gives the worker the tasks that need no longer be held back to isolate a task suspected of
@@ -422,14 +437,17 @@ impl Worker {
     pub(super) fn send_marks(&self, context: &mut Context, key: &WorkerKey, only: Option<TaskId>) {
         let queue = &key.queue;
         let in_flight = &self.in_flight;
-        let ids = only.map_or_else(|| Vec::from_iter(in_flight.keys().copied()), |id| vec![id]);
+        let ids = only.map_or_else(
+            || in_flight.keys().copied().collect::<Vec<_>>(),
+            |id| vec![id],
+        );
         let reported = |id: TaskId| {
             let task = in_flight
                 .get(&id)
                 .filter(|it| it.queue == *queue && !it.is_late)?;
             task.reported.map(|mark| ReportedTask { id, mark })
         };
-        let mut tasks = Vec::from_iter(ids.into_iter().filter_map(reported));
+        let mut tasks: Vec<_> = ids.into_iter().filter_map(reported).collect();
         tasks.sort_unstable_by_key(|it| it.id);
         if !tasks.is_empty() {
             send_holding(context, key, tasks);
@@ -476,9 +494,12 @@ impl Worker {
             1 => FailureKind::CrashedAlone,
             _ => FailureKind::Crashed,
         };
-        let queues = self.credits.queues();
-        let queues = queues.chain(self.in_flight.values().map(|it| &it.queue));
-        let mut queues: BTreeMap<_, _> = queues.map(|it| (it.clone(), Vec::new())).collect();
+        let mut queues: BTreeMap<_, _> = self
+            .credits
+            .queues()
+            .chain(self.in_flight.values().map(|it| &it.queue))
+            .map(|it| (it.clone(), Vec::new()))
+            .collect();
         for (id, InFlight { queue, .. }) in had {
             queues.entry(queue.clone()).or_default().push(*id);
         }

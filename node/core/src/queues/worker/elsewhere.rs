@@ -175,8 +175,7 @@ impl Pattern for Workers {
     }
 
     fn is_within(&self, scope: &Scope, _: Option<ClientId>, (task, _): &Self::Report) -> bool {
-        let mut workers = self.clients.values();
-        let queue = workers.find_map(|it| it.queue_of(task.id));
+        let queue = self.clients.values().find_map(|it| it.queue_of(task.id));
         queue.is_none_or(|it| scope.allows(it))
     }
 

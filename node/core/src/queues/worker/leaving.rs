@@ -59,8 +59,9 @@ impl Workers {
 
     /// Whether the workers report progress on all their [`jobs`](Self::jobs).
     pub(in crate::queues) fn report_all_jobs(&self) -> bool {
-        let mut all = self.clients.iter();
-        all.all(|(client, worker)| worker.unreported().all(|it| goes_on(*client, worker, it)))
+        self.clients
+            .iter()
+            .all(|(client, worker)| worker.unreported().all(|it| goes_on(*client, worker, it)))
     }
 
     /// Whether a client has a task that a drain would wait for.

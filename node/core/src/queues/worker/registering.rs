@@ -157,12 +157,16 @@ impl Workers {
     pub(in crate::queues) fn send_registrations(&mut self, context: &mut Context, owner: Instance) {
         let mut keys = Vec::new();
         for (client, worker) in &self.clients {
-            let queues = worker.credits().queues();
-            let queues = queues.filter(|queue| context.owner_of(queue) == owner);
+            let queues = worker
+                .credits()
+                .queues()
+                .filter(|queue| context.owner_of(queue) == owner);
             keys.extend(queues.map(|queue| WorkerKey::new(owner, queue.clone(), *client)));
         }
-        let registrations = keys.iter().map(|key| self.registration(key.clone()));
-        let registrations = registrations.collect();
+        let registrations = keys
+            .iter()
+            .map(|key| self.registration(key.clone()))
+            .collect();
         self.reports.send_all(context, owner, registrations);
         keys.iter()
             .for_each(|it| self.send_marks(context, it, None));

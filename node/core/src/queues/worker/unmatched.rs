@@ -160,7 +160,13 @@ fn ask(context: &mut Context, by: &Reporter, tasks: &[(ReportedTask, bool)]) {
         done: done.collect(),
         reclaimed: reclaimed.collect(),
     };
-    let mut nodes = Vec::from_iter(context.mesh.live().iter().copied().chain([context.me]));
+    let mut nodes: Vec<_> = context
+        .mesh
+        .live()
+        .iter()
+        .copied()
+        .chain([context.me])
+        .collect();
     nodes.sort_unstable();
     for node in nodes {
         context.send(node, Message::Job(find.clone()));

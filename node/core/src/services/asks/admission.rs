@@ -38,9 +38,10 @@ impl Asks {
         if ask.patient.is_some() && !self.is_withdrawn {
             // A client without deadlines cannot receive errors, so never refuse its request. Let it
             // wait here if the client exceeds its quota, or if earlier requests already wait.
-            match is_greedy || self.pending.has(&ask.service) {
-                true => self.add_pending(context, number, is_greedy),
-                false => self.send_patient(context, number, body),
+            if is_greedy || self.pending.has(&ask.service) {
+                self.add_pending(context, number, is_greedy)
+            } else {
+                self.send_patient(context, number, body)
             }
         } else if self.admit(context, number, is_greedy, true) {
             self.send(number, body);

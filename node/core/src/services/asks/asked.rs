@@ -191,8 +191,10 @@ impl Asked {
         if self.services.len() < REMEMBERED {
             return;
         }
-        let all = self.services.iter();
-        let oldest = all.min_by_key(|(name, counts)| (counts.last, *name));
+        let oldest = self
+            .services
+            .iter()
+            .min_by_key(|(name, counts)| (counts.last, *name));
         if let Some(name) = oldest.map(|(name, _)| name.clone()) {
             self.services.remove(&name);
         }
@@ -227,7 +229,7 @@ impl Asked {
             })
         });
 
-        let mut all = Vec::from_iter(failed.chain(waiting));
+        let mut all: Vec<_> = failed.chain(waiting).collect();
         all.sort_by_key(|it| (it.name.clone(), !matches!(it.trouble, Trouble::Down(_))));
         all.dedup_by(|a, b| a.name == b.name);
         all
@@ -236,8 +238,10 @@ impl Asked {
     /// The statistics of up to `most` recently requested services, those with the most requests
     /// first.
     pub(in crate::services) fn list(&self, most: usize, now: Time) -> Vec<AskedStats> {
-        let all = self.services.iter();
-        let lately = all.filter(|(_, counts)| now.saturating_sub(counts.last) < SERVICE_LISTED_FOR);
+        let lately = self
+            .services
+            .iter()
+            .filter(|(_, counts)| now.saturating_sub(counts.last) < SERVICE_LISTED_FOR);
         let mut stats: Vec<AskedStats> = lately
             .map(|(name, counts)| AskedStats {
                 name: name.clone(),
@@ -316,8 +320,10 @@ mod tests {
             asked.count(&name, GONE, Time::from_secs(second));
         }
         let count = |pending: &[_], second| {
-            let pending =
-                BTreeMap::from_iter(pending.iter().map(|it| (&name, Time::from_secs(*it))));
+            let pending: BTreeMap<_, _> = pending
+                .iter()
+                .map(|it| (&name, Time::from_secs(*it)))
+                .collect();
             asked
                 .failing(|_| true, &pending, Time::from_secs(second))
                 .len()

@@ -49,8 +49,10 @@ pub(super) enum Verdict {
 impl Breakers {
     /// The number of services whose circuit breaker is open, and so refuses requests.
     pub(in crate::services) fn open(&self) -> usize {
-        let open = self.breakers.values().filter(|it| it.open.is_some());
-        open.count()
+        self.breakers
+            .values()
+            .filter(|it| it.open.is_some())
+            .count()
     }
 
     /// Decides whether the service's circuit breaker lets request `number` through. After a wait,
@@ -208,9 +210,9 @@ mod tests {
         }
         assert_eq!(breakers.open(), 0);
         // With a failure threshold of 0, the breaker is disabled and never opens.
-        (0..100).for_each(|number| {
+        for number in 0..100 {
             breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 0, at(0.0))
-        });
+        }
         assert_eq!(breakers.open(), 0);
     }
 

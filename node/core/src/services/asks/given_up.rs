@@ -53,8 +53,10 @@ impl Asks {
 
     /// The services on which callers keep giving up, and for how long they have done so.
     pub(in crate::services) fn given_up(&self, now: Time) -> impl Iterator<Item = (&Bytes, Time)> {
-        let current = self.given_up.0.iter();
-        let current = current.filter(move |(_, it)| now < it.until + GIVING_UP_ENDS_AFTER);
-        current.map(|(service, it)| (service, it.until.saturating_sub(it.since)))
+        self.given_up
+            .0
+            .iter()
+            .filter(move |(_, it)| now < it.until + GIVING_UP_ENDS_AFTER)
+            .map(|(service, it)| (service, it.until.saturating_sub(it.since)))
     }
 }

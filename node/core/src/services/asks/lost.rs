@@ -70,7 +70,7 @@ impl Asks {
             self.retry(context, id.number);
         }
 
-        for number in BTreeSet::from_iter(self.surveys.keys().copied()) {
+        for number in self.surveys.keys().copied().collect::<BTreeSet<_>>() {
             self.give_up_nodes(context, number, Code::WorkerLost, |it| gone.contains(it));
         }
         if !gone.is_empty() {
@@ -80,7 +80,10 @@ impl Asks {
 
     /// The id of the current attempt of each open request for which `holds` returns true.
     pub(super) fn attempts(&self, holds: impl Fn(&Ask) -> bool) -> BTreeSet<RequestId> {
-        let those = self.open.values().filter(|ask| holds(ask));
-        those.map(|ask| ask.id).collect()
+        self.open
+            .values()
+            .filter(|ask| holds(ask))
+            .map(|ask| ask.id)
+            .collect()
     }
 }

@@ -90,11 +90,14 @@ impl Asks {
     /// For each service whose requests wait at this node for a worker: when the oldest of these
     /// requests was made.
     pub(in crate::services) fn pending_since(&self) -> BTreeMap<&Bytes, Time> {
-        let lines = self.pending.services.iter().filter_map(|(service, line)| {
-            let mut asks = line.requests.iter().filter_map(|it| self.open.get(it));
-            Some((service, asks.next()?.since))
-        });
-        lines.collect()
+        self.pending
+            .services
+            .iter()
+            .filter_map(|(service, line)| {
+                let mut asks = line.requests.iter().filter_map(|it| self.open.get(it));
+                Some((service, asks.next()?.since))
+            })
+            .collect()
     }
 
     /// For each service, when the oldest of its requests without a deadline was made, and by whom.
@@ -104,8 +107,11 @@ impl Asks {
         &self,
         context: &Context,
     ) -> BTreeMap<&Bytes, (Time, ClientId)> {
-        let asks = self.open.values().filter(|it| it.patient.is_some());
-        let awaited = asks.filter(|it| it.owner.is_none() || is_blocked(context, it.client));
+        let awaited = self
+            .open
+            .values()
+            .filter(|it| it.patient.is_some())
+            .filter(|it| it.owner.is_none() || is_blocked(context, it.client));
         let mut oldest = BTreeMap::new();
         for ask in awaited.filter(|it| !it.client.is_internal()) {
             let made = (ask.since, ask.client);
@@ -132,9 +138,12 @@ impl Asks {
         context: &Context,
         time: Time,
     ) -> impl Iterator<Item = (&Bytes, Time)> {
-        let numbers = self.pending.services.values().flat_map(|it| &it.requests);
-        let asks = numbers.filter_map(|it| self.open.get(it));
-        asks.filter(move |it| it.since <= time || is_blocked(context, it.client))
+        self.pending
+            .services
+            .values()
+            .flat_map(|it| &it.requests)
+            .filter_map(|it| self.open.get(it))
+            .filter(move |it| it.since <= time || is_blocked(context, it.client))
             .filter(|it| !it.client.is_internal())
             .map(|it| (&it.service, it.since))
     }
@@ -146,9 +155,9 @@ impl Asks {
     /// The client of each open request that was made at or before `time`. Skips requests without a
     /// deadline that still wait at this node for a worker.
     pub(in crate::services) fn running_since(&self, time: Time) -> impl Iterator<Item = ClientId> {
-        let asks = self.open.values();
-        let running = asks.filter(|it| it.patient.is_none() || it.owner.is_some());
-        running
+        self.open
+            .values()
+            .filter(|it| it.patient.is_none() || it.owner.is_some())
             .filter(move |it| it.since <= time)
             .map(|it| it.client)
     }
@@ -160,9 +169,12 @@ impl Asks {
     /// With overlapping requests, it might never become idle, because the node cannot refuse them
     /// with an error.
     pub(in crate::services) fn awaited_services(&self, context: &Context) -> BTreeSet<Bytes> {
-        let asks = self.open.values().filter(|it| !it.client.is_internal());
-        let awaited = asks.filter(|it| it.patient.is_none() || is_blocked(context, it.client));
-        awaited.map(|it| it.service.clone()).collect()
+        self.open
+            .values()
+            .filter(|it| !it.client.is_internal())
+            .filter(|it| it.patient.is_none() || is_blocked(context, it.client))
+            .map(|it| it.service.clone())
+            .collect()
     }
 
     /// Whether the node may read from a client whose requests have no deadline: the total size of
@@ -197,9 +209,10 @@ impl Asks {
                     ..Line::default()
                 }
             });
-        match is_excess {
-            true => line.excess.insert(number),
-            false => line.requests.insert(number),
+        if is_excess {
+            line.excess.insert(number)
+        } else {
+            line.requests.insert(number)
         };
         self.pending
             .next_tick
@@ -270,8 +283,11 @@ impl Asks {
         question: RequestSeq,
         answer: &Bytes,
     ) {
-        let mut lines = self.pending.services.iter();
-        let asked = lines.find(|(_, line)| line.question == question);
+        let asked = self
+            .pending
+            .services
+            .iter()
+            .find(|(_, line)| line.question == question);
         let served = asked
             .filter(|_| answer.ends_with(b"200"))
             .map(|it| it.0.clone());

@@ -117,7 +117,7 @@ impl Asks {
     }
 
     fn route_held(&mut self, context: &mut Context, workers: &mut Workers) {
-        for service in Vec::from_iter(self.routes.held.keys().cloned()) {
+        for service in self.routes.held.keys().cloned().collect::<Vec<_>>() {
             while let Some(held) = self.routes.held.get(&service)
                 && let Some((&number, body)) = held.first_key_value()
                 && let body = body.clone()
@@ -195,8 +195,8 @@ impl Asks {
         let last = self
             .routes
             .last_sent
-            .get(&(ask.client, ask.service.clone()));
-        let last = last.and_then(|it| self.open.get(it));
+            .get(&(ask.client, ask.service.clone()))
+            .and_then(|it| self.open.get(it));
         last.is_some_and(|it| it.owner.is_some() && it.worker.is_none_or(|at| at == context.me))
     }
 
@@ -318,7 +318,11 @@ impl Asks {
     pub(in crate::services) fn reroute(&mut self, context: &mut Context, workers: &Workers) {
         let mut links = std::mem::take(&mut context.links);
         let mut direct = Vec::new();
-        for owner in Vec::from_iter(links.peers().filter(|it| !context.reaches(*it))) {
+        for owner in links
+            .peers()
+            .filter(|it| !context.reaches(*it))
+            .collect::<Vec<_>>()
+        {
             links.remove(owner, |message| {
                 if let Message::Direct(it) = message {
                     direct.push((it.id, it.body.clone()));

@@ -86,8 +86,12 @@ impl Sample {
         // The service counts as failing for a while after its last failure, and for longer if its
         // failures are far apart. Use the second longest gap between failures, so that one old
         // failure does not prolong that time after a short burst, as in a deployment.
-        let times = Vec::from_iter(self.seconds(now).filter(|it| of(it) > 0).map(|it| it.at));
-        let mut gaps = Vec::from_iter(times.windows(2).map(|it| it[0] - it[1]));
+        let times: Vec<_> = self
+            .seconds(now)
+            .filter(|it| of(it) > 0)
+            .map(|it| it.at)
+            .collect();
+        let mut gaps: Vec<_> = times.windows(2).map(|it| it[0] - it[1]).collect();
         gaps.sort_unstable();
         let gap = gaps.into_iter().nth_back(1).unwrap_or(0);
         now < Time::from_secs(times[0]) + hold(Time::from_secs(gap))

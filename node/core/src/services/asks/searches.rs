@@ -123,8 +123,11 @@ impl Asks {
     ) {
         let mesh = &context.mesh;
         let hosts = &mut self.searches.hosts;
-        let open = std::mem::take(&mut self.searches.open).into_values();
-        let mut numbers = BTreeSet::from_iter(open.flat_map(|it| it.missing).map(|it| it.number));
+        let mut numbers: BTreeSet<_> = std::mem::take(&mut self.searches.open)
+            .into_values()
+            .flat_map(|it| it.missing)
+            .map(|it| it.number)
+            .collect();
         for (number, ask) in &mut self.open {
             if let Some(patient) = &mut ask.patient {
                 let hosts = hosts.get(&ask.service);

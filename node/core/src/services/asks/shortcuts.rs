@@ -100,19 +100,24 @@ impl Shortcuts {
             return;
         }
 
-        let before = self.services.remove(&shortcut.service);
-        let mut before = before.map(|it| it.hosts).unwrap_or_default();
+        let mut before = self
+            .services
+            .remove(&shortcut.service)
+            .map(|it| it.hosts)
+            .unwrap_or_default();
         let mut seen = BTreeSet::new();
         let listed = shortcut.hosts.iter().filter(|it| seen.insert(it.node));
-        let mut hosts = Vec::from_iter(listed.map(|host| {
-            let old = before.iter().position(|it| it.node == host.node);
-            Host {
-                node: host.node,
-                room: host.room,
-                open: old.map_or(0, |at| before.swap_remove(at).open),
-                sent: 0,
-            }
-        }));
+        let mut hosts: Vec<_> = listed
+            .map(|host| {
+                let old = before.iter().position(|it| it.node == host.node);
+                Host {
+                    node: host.node,
+                    room: host.room,
+                    open: old.map_or(0, |at| before.swap_remove(at).open),
+                    sent: 0,
+                }
+            })
+            .collect();
         self.last += 1;
 
         let only = (hosts.len() == 1).then(|| (hosts[0].node, self.last));
@@ -205,7 +210,9 @@ impl Shortcuts {
                 Phase::Opening(wait) | Phase::Closing(wait) if context.now < wait.until => {
                     self.check_at(wait.until);
                 }
-                Phase::Opening(_) => _ = self.close_to(context, &service),
+                Phase::Opening(_) => {
+                    self.close_to(context, &service);
+                }
                 Phase::Closing(_) => self.end(&service),
                 _ => {}
             }
@@ -231,7 +238,7 @@ impl Shortcuts {
             .services
             .iter()
             .filter(|it| it.1.phase != Phase::Closed);
-        for service in Vec::from_iter(open.map(|it| it.0.clone())) {
+        for service in open.map(|it| it.0.clone()).collect::<Vec<_>>() {
             self.close_to(context, &service);
         }
     }
@@ -298,7 +305,9 @@ impl Shortcuts {
     fn end(&mut self, service: &Bytes) {
         match self.services.get_mut(service) {
             Some(paths) if !paths.is_unused() => paths.phase = Phase::Closed,
-            _ => _ = self.services.remove(service),
+            _ => {
+                self.services.remove(service);
+            }
         }
     }
 }
@@ -315,9 +324,11 @@ impl Paths {
         let takes = |node| {
             context.reaches(node) && !context.is_full(node) && !context.mesh.is_peer_draining(node)
         };
-        let hosts = self.hosts.iter_mut();
-        let usable = hosts.filter(|it| it.open < it.room && takes(it.node));
-        let host = usable.min_by_key(|it| it.sent / u64::from(it.room))?;
+        let host = self
+            .hosts
+            .iter_mut()
+            .filter(|it| it.open < it.room && takes(it.node))
+            .min_by_key(|it| it.sent / u64::from(it.room))?;
         host.open += 1;
         host.sent += 1;
         Some(host.node)

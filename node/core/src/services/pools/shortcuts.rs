@@ -81,10 +81,13 @@ impl Pool {
             *credit = credit.saturating_add(worker.credit);
         }
         let is_only = nodes.len() == 1;
-        let mut hosts = Vec::from_iter(nodes.into_iter().map(|(node, (workers, credit))| Host {
-            node,
-            room: most_in_flight.min(if is_only { credit } else { workers }),
-        }));
+        let mut hosts: Vec<_> = nodes
+            .into_iter()
+            .map(|(node, (workers, credit))| Host {
+                node,
+                room: most_in_flight.min(if is_only { credit } else { workers }),
+            })
+            .collect();
         hosts.sort_by_key(|it| it.node <= last);
         hosts
     }

@@ -145,9 +145,12 @@ impl WorkerPool {
         requester: Instance,
         takes: impl Fn(Instance) -> bool,
     ) -> Option<WorkerId> {
-        let nodes = self.free.iter().filter(|(node, _)| takes(**node));
-        let firsts = nodes.filter_map(|(node, free)| Some((*node, free.first()?)));
-        let best = firsts.min_by_key(|(node, it)| (it.outstanding, *node != requester, it.picked));
+        let best = self
+            .free
+            .iter()
+            .filter(|(node, _)| takes(**node))
+            .filter_map(|(node, free)| Some((*node, free.first()?)))
+            .min_by_key(|(node, it)| (it.outstanding, *node != requester, it.picked));
         let worker = best.map(|(node, rank)| (node, rank.client))?;
         self.picked += 1;
         let picked = self.picked;

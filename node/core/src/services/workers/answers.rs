@@ -60,11 +60,12 @@ impl Workers {
         id: RequestId,
         answer: Answer,
     ) {
-        let answer = answer.and_then(|body| match context.is_full(Instance(id.requester)) {
-            true => {
+        let answer = answer.and_then(|body| {
+            if context.is_full(Instance(id.requester)) {
                 Err("its answer was dropped: too many bytes wait for the requester's node".into())
+            } else {
+                Ok(body)
             }
-            false => Ok(body),
         });
         if self.send(context, client, id, answer, true) && !self.release(context, client, id) {
             self.release_elsewhere(context, client, id);
@@ -189,8 +190,9 @@ impl Workers {
     /// worker that probably has the request, and only speeds up the search.
     pub(super) fn service_of(&self, client: Option<ClientId>, id: RequestId) -> Option<&Bytes> {
         let likely = client.and_then(|it| self.workers.get(&it));
-        let mut workers = likely.into_iter().chain(self.workers.values());
-        workers
+        likely
+            .into_iter()
+            .chain(self.workers.values())
             .find_map(|it| it.in_flight.get(&id))
             .map(|it| &it.service)
     }

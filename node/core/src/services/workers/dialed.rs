@@ -101,9 +101,10 @@ impl Dialed {
         let mut reusable = Vec::new();
         for (client, connection) in &self.connections {
             if let State::IdleSince(since) = connection.state {
-                match connection.requester.is_some() && now < since + IDLE_CONNECTION_TIMEOUT {
-                    true => reusable.push((since, *client)),
-                    false => surplus.push(*client),
+                if connection.requester.is_some() && now < since + IDLE_CONNECTION_TIMEOUT {
+                    reusable.push((since, *client))
+                } else {
+                    surplus.push(*client)
                 }
             }
         }

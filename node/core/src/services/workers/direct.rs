@@ -73,13 +73,12 @@ impl Workers {
         let may_wait = direct.series.is_some() && served.direct.unreported == 1;
         self.hand_over(context, client, &service);
 
-        match may_wait && owner != context.me {
-            true => {
-                _ = self
-                    .next_report
-                    .get_or_insert(context.now + REPORT_DIRECT_AFTER)
-            }
-            false => self.report(context, client, &service),
+        if may_wait && owner != context.me {
+            _ = self
+                .next_report
+                .get_or_insert(context.now + REPORT_DIRECT_AFTER)
+        } else {
+            self.report(context, client, &service)
         }
     }
 
@@ -140,9 +139,11 @@ impl Workers {
             return;
         }
         let unreported = self.workers.iter().flat_map(|(client, worker)| {
-            let services = worker.services.iter();
-            let those = services.filter(|(_, it)| it.direct.unreported > 0);
-            those.map(|(service, _)| (*client, service.clone()))
+            worker
+                .services
+                .iter()
+                .filter(|(_, it)| it.direct.unreported > 0)
+                .map(|(service, _)| (*client, service.clone()))
         });
         for (client, service) in Vec::from_iter(unreported) {
             self.report(context, client, &service);

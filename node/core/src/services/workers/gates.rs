@@ -90,9 +90,10 @@ impl Workers {
             && let Some(work) = gate.held.pop_front()
         {
             gate.fence = gate.fence.max(Some(fence));
-            match is_granted {
-                true => self.accept(context, work),
-                false => self.discard(context, work),
+            if is_granted {
+                self.accept(context, work)
+            } else {
+                self.discard(context, work)
             }
             self.advance(context, &key);
         }
@@ -139,7 +140,13 @@ impl Workers {
     /// run. Call it when messages to or from `node` may be lost, because this node may then not
     /// know which requests were resent.
     pub(in crate::services) fn reset_gates(&mut self, context: &mut Context, node: Instance) {
-        for key in Vec::from_iter(self.gates.keys().filter(|it| it.0 == node).cloned()) {
+        for key in self
+            .gates
+            .keys()
+            .filter(|it| it.0 == node)
+            .cloned()
+            .collect::<Vec<_>>()
+        {
             self.gates.entry(key.clone()).or_default().fence = None;
             self.advance(context, &key);
         }

@@ -57,8 +57,12 @@ impl Leaving {
     /// again. This applies to `service`, or to all its services if that is `None`.
     pub(super) fn forget(&mut self, client: ClientId, service: Option<&Bytes>) {
         match self.paused.get_mut(&client).zip(service) {
-            Some((paused, service)) => drop(paused.remove(service)),
-            None => drop(self.paused.remove(&client)),
+            Some((paused, service)) => {
+                paused.remove(service);
+            }
+            None => {
+                self.paused.remove(&client);
+            }
         }
     }
 }
@@ -69,8 +73,11 @@ impl Pause {
             return self != Self::Nobody;
         };
         let is_blocked = worker.services[service].free_credit() == 0;
-        let mut requests = worker.in_flight.values().filter(|it| it.service == service);
-        requests.any(|it| now >= it.since + SLOW_REQUEST_AFTER && (is_blocked || it.since >= time))
+        worker
+            .in_flight
+            .values()
+            .filter(|it| it.service == service)
+            .any(|it| now >= it.since + SLOW_REQUEST_AFTER && (is_blocked || it.since >= time))
     }
 }
 
@@ -87,7 +94,7 @@ impl Workers {
     /// Deregisters a worker from all its services. It can still answer the requests that it has.
     pub(in crate::services) fn stop_all(&mut self, context: &mut Context, client: ClientId) {
         self.leaving.forget(client, None);
-        for service in Vec::from_iter(self.services_of(client).cloned()) {
+        for service in self.services_of(client).cloned().collect::<Vec<_>>() {
             self.stop_serving(context, client, &service);
         }
     }
@@ -120,9 +127,11 @@ impl Workers {
             .clients
             .get(&client)
             .is_some_and(Client::must_reply_here);
-        let worker = self.workers.get(&client).into_iter();
-        let requests = worker.flat_map(|it| it.in_flight.values());
-        requests.filter(move |it| must_reply || context.now < it.until)
+        self.workers
+            .get(&client)
+            .into_iter()
+            .flat_map(|it| it.in_flight.values())
+            .filter(move |it| must_reply || context.now < it.until)
     }
 
     /// In a drain, stops giving requests to the workers that `pause` selects. `needed` has the
@@ -137,8 +146,11 @@ impl Workers {
         let mut pausing = Vec::new();
         let mut returning = Vec::new();
         for (client, worker) in self.pausable() {
-            let services = worker.services.iter().filter(|it| !needed.contains(it.0));
-            let due = services.filter(|it| pause.applies(worker, it.0, context.now));
+            let due = worker
+                .services
+                .iter()
+                .filter(|it| !needed.contains(it.0))
+                .filter(|it| pause.applies(worker, it.0, context.now));
             // Do not pause a worker while a request addressed to all workers is queued for it. No
             // other worker can take that request over, so it would fail.
             let due = due.filter(|it| !it.1.queue.iter().any(|it| it.is_pinned));
@@ -179,10 +191,14 @@ impl Workers {
         time: Time,
     ) -> BTreeSet<Bytes> {
         let requests = self.all_awaited(context);
-        let busy = BTreeSet::from_iter(requests.filter(|it| it.since < time).map(|it| &it.service));
-        let active = self.pausable().flat_map(|it| it.1.services.keys());
-        let all = active.chain(self.leaving.paused.values().flat_map(BTreeMap::keys));
-        all.filter(|service| busy.iter().all(|it| it == service))
+        let busy: BTreeSet<_> = requests
+            .filter(|it| it.since < time)
+            .map(|it| &it.service)
+            .collect();
+        self.pausable()
+            .flat_map(|it| it.1.services.keys())
+            .chain(self.leaving.paused.values().flat_map(BTreeMap::keys))
+            .filter(|service| busy.iter().all(|it| it == service))
             .cloned()
             .collect()
     }

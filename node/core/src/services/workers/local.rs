@@ -175,9 +175,10 @@ impl Workers {
             return;
         };
         for queued in std::mem::take(&mut served.queue) {
-            match queued.is_pinned {
-                true => served.queue.push_back(queued),
-                false => queued.send_back(context, served.owner, &service),
+            if queued.is_pinned {
+                served.queue.push_back(queued)
+            } else {
+                queued.send_back(context, served.owner, &service)
             }
         }
     }

@@ -108,14 +108,15 @@ impl Workers {
         links: &mut Links,
         owner: Instance,
     ) -> Option<Message> {
-        match links.take_due_registrations(owner) {
-            true => Some(self.registrations(owner)),
-            false => self.free.take(owner).or_else(|| {
+        if links.take_due_registrations(owner) {
+            Some(self.registrations(owner))
+        } else {
+            self.free.take(owner).or_else(|| {
                 let used = self.free.take_used(owner)?;
                 let served = self.service(used.worker, &used.service)?;
                 let registration = served.registration(used.worker, &used.service);
                 Some(Message::Registration(registration))
-            }),
+            })
         }
     }
 }

@@ -28,11 +28,12 @@ impl Workers {
             return;
         }
 
-        let routers = self
+        let routers: Vec<_> = self
             .workers
             .keys()
-            .filter(|it| self.is_router(context, **it));
-        let routers = Vec::from_iter(routers.copied());
+            .filter(|it| self.is_router(context, **it))
+            .copied()
+            .collect();
         for worker in &routers {
             self.check_unanswered(context, *worker);
             self.close_surplus(context, *worker);

@@ -76,7 +76,7 @@ impl Workers {
                 let is_here = dialed.is_none_or(|it| self.request_at(it, client) == Some(**id));
                 is_here && context.rule(&request.service).idempotent
             });
-        for id in BTreeSet::from_iter(requests.map(|(id, _)| *id)) {
+        for id in requests.map(|(id, _)| *id).collect::<BTreeSet<_>>() {
             let text = "its worker does not answer: it may have been executed".into();
             context.fail(id, Code::WorkerLost, text);
         }

@@ -128,9 +128,12 @@ impl Open {
     ) {
         let mut found = Vec::new();
         let now = context.now();
-        if (self.reading).take(context.mesh(), from, page, doubted, now, |it| {
-            found.push(it)
-        }) {
+        if self
+            .reading
+            .take(context.mesh(), from, page, doubted, now, |it| {
+                found.push(it)
+            })
+        {
             self.until = now + GET_TIMEOUT;
             self.fruitless.clear();
         } else if !self.fruitless.contains(&from) {
@@ -166,9 +169,10 @@ impl Open {
             return;
         }
 
-        let mut next = match self.reading.reader.pending.is_empty() {
-            true => Vec::new(),
-            false => self.reading.reader.pending.to_bytes(),
+        let mut next = if self.reading.reader.pending.is_empty() {
+            Vec::new()
+        } else {
+            self.reading.reader.pending.to_bytes()
         };
         next.extend(self.reading.is_partial.then_some(PARTIAL));
 
@@ -349,9 +353,10 @@ impl Gets {
         self.collected_bytes += open.page_bytes - before;
 
         let is_full = open.is_full() && !open.reading.reader.is_waiting();
-        match is_full || open.reading.reader.pending.is_empty() {
-            true => self.end(context, at).finish(context),
-            false => self.advance(context, at),
+        if is_full || open.reading.reader.pending.is_empty() {
+            self.end(context, at).finish(context)
+        } else {
+            self.advance(context, at)
         }
     }
 

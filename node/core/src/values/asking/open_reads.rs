@@ -68,8 +68,11 @@ impl OpenReads {
     }
 
     pub(super) fn all_of(&self, client: ClientId) -> impl Iterator<Item = &Open> {
-        let numbers = self.of_client.get(&client).into_iter().flatten();
-        numbers.filter_map(|it| self.by_number.get(it))
+        self.of_client
+            .get(&client)
+            .into_iter()
+            .flatten()
+            .filter_map(|it| self.by_number.get(it))
     }
 
     pub(super) fn count_with(&self, rule: &ClientRule) -> usize {
@@ -109,7 +112,9 @@ impl OpenReads {
         if let Some(rule) = &open.rule {
             match self.of_rule.get_mut(&rule.name) {
                 Some(count @ 2..) => *count -= 1,
-                _ => drop(self.of_rule.remove(&rule.name)),
+                _ => {
+                    self.of_rule.remove(&rule.name);
+                }
             }
         }
         if let Step::Page(_) | Step::Turn(_) = open.step {
@@ -119,15 +124,21 @@ impl OpenReads {
     }
 
     pub(super) fn remove_where(&mut self, selects: impl Fn(&Open) -> bool) -> Vec<Open> {
-        let selected = self.by_number.iter().filter(|it| selects(it.1));
-        let numbers = Vec::from_iter(selected.map(|it| *it.0)).into_iter();
-        numbers.filter_map(|it| self.remove(it)).collect()
+        self.by_number
+            .iter()
+            .filter(|it| selects(it.1))
+            .map(|it| *it.0)
+            .collect::<Vec<_>>()
+            .into_iter()
+            .filter_map(|it| self.remove(it))
+            .collect()
     }
 
     /// The numbers of the reads that are at `step`, oldest first.
     pub(super) fn at(&self, step: Step) -> impl Iterator<Item = u64> {
-        let all = self.by_step.range((step, 0)..=(step, u64::MAX));
-        all.map(|it| it.1)
+        self.by_step
+            .range((step, 0)..=(step, u64::MAX))
+            .map(|it| it.1)
     }
 
     pub(super) fn pop(&mut self, step: Step) -> Option<Open> {

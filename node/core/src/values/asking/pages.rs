@@ -46,7 +46,7 @@ impl Pages {
         readers: impl Iterator<Item = ClientId>,
         now: Time,
     ) -> Vec<Bytes> {
-        let leases = Vec::from_iter(readers.map(|it| (it, Arc::new(page.clone()))));
+        let leases: Vec<_> = readers.map(|it| (it, Arc::new(page.clone()))).collect();
         let readers = leases.iter().map(|it| (it.0, Arc::downgrade(&it.1)));
         self.bytes += page.len();
         self.unread.push_back(Page {
@@ -54,8 +54,10 @@ impl Pages {
             since: now,
             readers: readers.collect(),
         });
-        let leases = leases.into_iter();
-        leases.map(|it| Bytes::from_owner(Lease(it.1))).collect()
+        leases
+            .into_iter()
+            .map(|it| Bytes::from_owner(Lease(it.1)))
+            .collect()
     }
 
     /// Whether another page may be fetched. Its size is unknown, so it can exceed the budget.

@@ -306,9 +306,10 @@ impl Reads {
         let pages = self.pages.share(page, readers, context.now());
         let mut full = Vec::new();
         for (index, (open, page)) in all.into_iter().zip(pages).enumerate() {
-            match index == 0 || has_room(context, open.client) {
-                true => self.answer(context, &open, &page),
-                false => full.push(open),
+            if index == 0 || has_room(context, open.client) {
+                self.answer(context, &open, &page)
+            } else {
+                full.push(open)
             }
         }
         for open in full.into_iter().chain(others) {

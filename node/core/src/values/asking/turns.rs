@@ -58,9 +58,10 @@ impl Turns {
     /// The nodes that keep sending pages, so that a get which waits for its turn there will get it.
     pub(super) fn answering(&self, now: Time) -> impl Iterator<Item = Instance> {
         let is_recent = move |at| now < at + GET_TURN_LASTS;
-        let all = self.0.iter();
-        let answering = all.filter(move |it| it.1.answered_at.is_some_and(is_recent));
-        answering.map(|it| *it.0)
+        self.0
+            .iter()
+            .filter(move |it| it.1.answered_at.is_some_and(is_recent))
+            .map(|it| *it.0)
     }
 
     /// Frees the turns of requests that are lost, or that their node holds back.

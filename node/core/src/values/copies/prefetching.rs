@@ -36,6 +36,8 @@ impl Copies {
                 prefetch(&record.body[..]);
             }
         }
-        partitions.for_each(|it| self.values.prefetch_messages(it));
+        for partition in partitions {
+            self.values.prefetch_messages(partition);
+        }
     }
 }

@@ -65,18 +65,23 @@ impl Copies {
         self.check_split(context);
         self.values.plan_notifying(now);
 
-        let listed_for = match self.state_bytes() > self.slices.budgets.partition_bytes() / 4 * 3 {
-            true => Time::ZERO,
-            false => ORIGIN_LISTED_FOR,
+        let listed_for = if self.state_bytes() > self.slices.budgets.partition_bytes() / 4 * 3 {
+            Time::ZERO
+        } else {
+            ORIGIN_LISTED_FOR
         };
         let slice = (self.slices.last + 1) % SLICES;
         let mut bytes = 0;
-        let partitions = self.logs.keys();
-        let searched = partitions.filter(|partition| partition.get() % SLICES == slice);
+        let searched = self
+            .logs
+            .keys()
+            .filter(|partition| partition.get() % SLICES == slice);
         for partition in searched.collect::<Vec<PartitionId>>() {
             self.values.plan_search(partition);
             let is_long_gone = |it| context.is_long_gone(it);
-            let origins = (self.values).forget_origins(partition, is_long_gone, listed_for, now);
+            let origins = self
+                .values
+                .forget_origins(partition, is_long_gone, listed_for, now);
             bytes += PARTITION_BYTES + origins * ORIGIN_BYTES;
             if let Some(log) = self.logs.get_mut(&partition) {
                 log.forget_origins(|origin| context.is_long_gone(origin));

@@ -74,9 +74,10 @@ pub(super) fn place(
 /// The age of an edge's write with this stamp. It is zero if the stamp is below [`FIRST_DATE`], and
 /// so is no real time.
 pub(in crate::values) fn age_of_write(stamp: Stamp, present: Stamp) -> Time {
-    match stamp < FIRST_DATE {
-        true => Time::ZERO,
-        false => present.since(stamp),
+    if stamp < FIRST_DATE {
+        Time::ZERO
+    } else {
+        present.since(stamp)
     }
 }
 

@@ -37,8 +37,10 @@ pub(super) fn place(
     let first = plain(&record.body);
     let name = name_of(&first_in(&first)?, &first);
     let mut record = record.clone();
-    let stored = values.entries(name, b"", now).last();
-    let stored = stored.map(|it| (it.stamp, it.message.to_bytes()));
+    let stored = values
+        .entries(name, b"", now)
+        .last()
+        .map(|it| (it.stamp, it.message.to_bytes()));
     let last = stored.max(last_unpublished(name, log));
     if let Some((stamp, message)) = &last {
         let value = first_in(message).filter(|it| !deletes(it, message));
@@ -62,8 +64,11 @@ pub(super) fn place(
 
 /// The stamp and the bytes of a topic's last message that is in the log but not yet in the store.
 fn last_unpublished(name: &[u8], log: &Log) -> Option<(Stamp, Bytes)> {
-    let entries = log.unfinished.iter().rev();
-    let mut entries = entries.take_while(|it| it.logged.first > log.stored);
+    let mut entries = log
+        .unfinished
+        .iter()
+        .rev()
+        .take_while(|it| it.logged.first > log.stored);
     entries.find_map(|entry| {
         let body = unmarked_body(&entry.logged.record);
         let mut stamp = entry.stamp;

@@ -53,9 +53,10 @@ impl Store {
             recognize(&mut theirs.entries, own);
         }
 
-        match self.shows(&theirs, now) {
-            true => outcomes.added += 1,
-            false => outcomes.finished += 1,
+        if self.shows(&theirs, now) {
+            outcomes.added += 1
+        } else {
+            outcomes.finished += 1
         }
         is_changed
     }
@@ -113,9 +114,14 @@ impl Store {
         let last_replaced = replaced.last();
         let next = newer.first().map(|it| it.stamp);
 
-        let restored = replaced.iter().filter(|it| !it.is_deletion());
-        let restored = Vec::from_iter(restored.map(|it| StoredEntry::from(*it)));
-        (theirs.entries).retain(|it| next.is_none_or(|next| it.stamp < next));
+        let restored: Vec<_> = replaced
+            .iter()
+            .filter(|it| !it.is_deletion())
+            .map(|it| StoredEntry::from(*it))
+            .collect();
+        theirs
+            .entries
+            .retain(|it| next.is_none_or(|next| it.stamp < next));
         let has_own_hole = theirs.entries.iter().any(|it| it.stamp < theirs.forgotten);
         let mut united = unite(&restored, &theirs.entries);
         let overlaps = restored.is_empty() || united.len() < restored.len() + theirs.entries.len();
@@ -187,7 +193,7 @@ impl Store {
 /// Whether `own` has a backup's messages, with or without others between them. A full history may
 /// lack the oldest ones.
 fn has_ids(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
-    let ids = BTreeSet::from_iter(own.iter().map(|it| it.id()));
+    let ids: BTreeSet<_> = own.iter().map(|it| it.id()).collect();
     let is_stored = |it: &StoredEntry| ids.contains(&(it.origin, it.number));
     let is_too_old = |it: &StoredEntry| is_full && it.stamp < own[0].stamp;
     theirs.entries.last().is_some_and(is_stored)

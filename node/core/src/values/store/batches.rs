@@ -99,9 +99,10 @@ impl Store {
             return Default::default();
         };
 
-        let share = match std::mem::take(&mut changed.is_unlimited) {
-            true => usize::MAX,
-            false => SHARE_BYTES,
+        let share = if std::mem::take(&mut changed.is_unlimited) {
+            usize::MAX
+        } else {
+            SHARE_BYTES
         };
         let mut batch = Builder {
             partitions: BTreeMap::new(),
@@ -142,11 +143,12 @@ impl Store {
     }
 
     fn names_between(&self, one: &TopicName, next: &TopicName) -> usize {
-        let later = self
-            .index
+        self.index
             .names
-            .range::<TopicName, _>((Excluded(one), Unbounded));
-        later.take(PAGE_ROWS).take_while(|it| it.0 < next).count()
+            .range::<TopicName, _>((Excluded(one), Unbounded))
+            .take(PAGE_ROWS)
+            .take_while(|it| it.0 < next)
+            .count()
     }
 
     /// Adds a partition's changes (`rest`) to a disk batch, or `only` those of one topic. Puts the
@@ -177,8 +179,9 @@ impl Store {
                 Written::UpTo(stamp) => Some(stamp),
                 Written::Nothing | Written::Outdated => None,
             };
-            let rows = topic.map(|it| topic_rows(it, right, batch.clocks, batch.now));
-            let mut rows = rows.unwrap_or_default();
+            let mut rows = topic
+                .map(|it| topic_rows(it, right, batch.clocks, batch.now))
+                .unwrap_or_default();
             // If the topic's rows do not all fit, postpone the rest to the next disk batch. Do not
             // split rows that replace all of the topic's rows on the disk, because a crash in
             // between would lose messages.
@@ -189,8 +192,12 @@ impl Store {
                 rest.topics.insert(name.clone(), Written::UpTo(last));
             }
 
-            let sizes = rows.entries.iter().map(|it| bytes_of(&it.1));
-            let bytes = sizes.sum::<usize>().max(ROW_BYTES);
+            let bytes = rows
+                .entries
+                .iter()
+                .map(|it| bytes_of(&it.1))
+                .sum::<usize>()
+                .max(ROW_BYTES);
             batch.spend(bytes);
             rest.bulk = rest.bulk.saturating_sub(bytes);
 
@@ -239,8 +246,12 @@ impl Builder {
 
 /// The bytes that a topic's rows count towards a disk batch's size limit.
 pub(super) fn row_bytes(topic: &TopicEntries) -> usize {
-    let rows = topic.entries.iter().map(|it| ROW_BYTES + it.message.len());
-    rows.sum::<usize>().max(ROW_BYTES)
+    topic
+        .entries
+        .iter()
+        .map(|it| ROW_BYTES + it.message.len())
+        .sum::<usize>()
+        .max(ROW_BYTES)
 }
 
 fn bytes_of(row: &EntryRow) -> usize {

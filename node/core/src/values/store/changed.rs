@@ -85,8 +85,7 @@ impl Changed {
     /// The partitions whose changes must reach the disk before a publisher, or a peer that has sent
     /// a copy, gets its ack.
     pub(super) fn awaited(&self) -> PartitionSet {
-        let all = self.partitions.iter();
-        let awaited = all.filter(|(_, it)| it.is_awaited());
+        let awaited = self.partitions.iter().filter(|(_, it)| it.is_awaited());
         awaited.map(|it| *it.0).collect()
     }
 
@@ -122,7 +121,9 @@ impl Changed {
         match topics.get_mut(&topic.name) {
             // Drop the pending change of a topic that is removed before it was ever written.
             // Otherwise, short-lived topics would fill the memory while the disk is stuck.
-            Some(Written::Nothing) if topic.is_void() => _ = topics.remove(&topic.name),
+            Some(Written::Nothing) if topic.is_void() => {
+                topics.remove(&topic.name);
+            }
             Some(written @ Written::UpTo(_)) if !is_appended => *written = Written::Outdated,
             Some(_) => {}
             None if was_void => {
@@ -211,9 +212,10 @@ impl Changed {
     pub(super) fn put_back(&mut self, partition: PartitionId, rest: Unwritten) {
         let is_acked = rest.is_acked;
         self.partitions.insert(partition, rest);
-        match is_acked {
-            true => self.acked.push_back(partition),
-            false => self.place(partition),
+        if is_acked {
+            self.acked.push_back(partition)
+        } else {
+            self.place(partition)
         }
     }
 

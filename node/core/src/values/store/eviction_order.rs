@@ -77,9 +77,10 @@ impl Evictable {
     }
 
     pub(super) fn list(&mut self, is_feed: bool) -> &mut List {
-        match is_feed {
-            true => &mut self.feeds,
-            false => &mut self.values,
+        if is_feed {
+            &mut self.feeds
+        } else {
+            &mut self.values
         }
     }
 

@@ -88,9 +88,15 @@ impl Store {
             }
         };
 
-        let over = copy.topics.values().filter(is_over);
-        let over = Vec::from_iter(over.map(|topic| topic.name.clone()));
-        over.iter().for_each(|name| self.forget_topic(name, now));
+        let over: Vec<_> = copy
+            .topics
+            .values()
+            .filter(is_over)
+            .map(|topic| topic.name.clone())
+            .collect();
+        for name in over.iter() {
+            self.forget_topic(name, now);
+        }
         let copy = self.copies.get_mut(&partition);
         if let Some(copy) = copy.filter(|it| it.expires_at.is_some()) {
             copy.find_expiry(&mut self.rules);
@@ -106,8 +112,11 @@ impl PartitionCopy {
 
     /// Finds the time at which the partition's next value with `notify-expiry` expires.
     pub(super) fn find_expiry(&mut self, rules: &mut Orders) {
-        let live = self.topics.values().filter(|it| it.messages() > 0);
-        let ends = live.filter_map(|it| Some(it.touched() + rules.notifies_after(&it.name)?));
+        let ends = self
+            .topics
+            .values()
+            .filter(|it| it.messages() > 0)
+            .filter_map(|it| Some(it.touched() + rules.notifies_after(&it.name)?));
         self.expires_at = ends.min();
     }
 }

@@ -65,12 +65,16 @@ impl Kinship {
         if theirs.fingerprint == Fingerprint::EMPTY {
             // The other copy has no fingerprint. Derive one from the last message, so that two
             // nodes which load the same topic from old disks agree.
-            let last = theirs.ids.first().map(|it| Fingerprint::EMPTY.with(*it, 1));
-            let last = last.unwrap_or(Fingerprint(theirs.stamp.get()));
+            let last = theirs
+                .ids
+                .first()
+                .map(|it| Fingerprint::EMPTY.with(*it, 1))
+                .unwrap_or(Fingerprint(theirs.stamp.get()));
             let is_same = own.continued_to(merged) == Some(own.fingerprint);
-            return match is_same && merged.entries().len() <= own.shown {
-                true => own.fingerprint,
-                false => own.fingerprint.scrambled(last),
+            return if is_same && merged.entries().len() <= own.shown {
+                own.fingerprint
+            } else {
+                own.fingerprint.scrambled(last)
             };
         }
         if [Fingerprint::EMPTY, theirs.fingerprint].contains(&own.fingerprint) {
@@ -145,11 +149,13 @@ impl History {
         first_attempt: impl Fn(&Id) -> Option<Id>,
     ) -> Option<Fingerprint> {
         let places: HashMap<Fingerprint, usize> = self.backwards().zip(0..).collect();
-        let mut their_places = other.backwards().enumerate();
-        let (theirs, common) = their_places.find(|(_, it)| places.contains_key(it))?;
+        let (theirs, common) = other
+            .backwards()
+            .enumerate()
+            .find(|(_, it)| places.contains_key(it))?;
         let (own_new, own_old) = self.ids.split_at(places[&common]);
         let (their_new, their_old) = other.ids.split_at(theirs);
-        let new = BTreeSet::from_iter(own_new.iter().chain(their_new));
+        let new: BTreeSet<_> = own_new.iter().chain(their_new).collect();
 
         // The sum is not exact if it has a resend already, or if one has kept its own id.
         let remaining = merged.all().map(Entry::id);

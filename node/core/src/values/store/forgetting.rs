@@ -95,9 +95,10 @@ impl Store {
                 if self.index.is_protected(name) {
                     return;
                 }
-                match self.is_feed(name) {
-                    true => spared = self.topic(name).map_or(0, Topic::cost_with_last_only),
-                    false => self.evict_oversized(name, now),
+                if self.is_feed(name) {
+                    spared = self.topic(name).map_or(0, Topic::cost_with_last_only)
+                } else {
+                    self.evict_oversized(name, now)
                 }
             });
         }
@@ -203,8 +204,10 @@ impl Store {
 
     pub(super) fn forget_topic(&mut self, name: &[u8], now: Time) {
         let partition = PartitionId::of_topic(name);
-        let copy = self.copies.get_mut(&partition);
-        let copy = copy.expect("each topic is in its partition");
+        let copy = self
+            .copies
+            .get_mut(&partition)
+            .expect("each topic is in its partition");
         self.index
             .change(partition, &mut copy.topics, name, |topic| {
                 topic.forget();
@@ -219,8 +222,10 @@ impl Store {
     /// forgotten. One that `is_early` is counted, unless no older value could return.
     fn remove_ended(&mut self, name: &[u8], is_early: bool) {
         let partition = PartitionId::of_topic(name);
-        let copy = self.copies.get_mut(&partition);
-        let copy = copy.expect("each topic is in its partition");
+        let copy = self
+            .copies
+            .get_mut(&partition)
+            .expect("each topic is in its partition");
         let topic = copy.topics.get(name).expect("it is listed");
         // Note when the topic was last written. A disk from before that time must not be merged,
         // because it could bring an older value back. An expired or evicted topic with `keep-for`
@@ -250,9 +255,10 @@ impl Store {
     /// Up to how many idempotency keys the expired ones stay. It is 0 unless nodes are or were
     /// recently cut off from each other.
     pub(crate) fn most_held_keys(&self) -> usize {
-        match self.keys.are_held() {
-            true => self.keys.most_held.unwrap_or(usize::MAX),
-            false => 0,
+        if self.keys.are_held() {
+            self.keys.most_held.unwrap_or(usize::MAX)
+        } else {
+            0
         }
     }
 

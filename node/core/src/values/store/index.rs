@@ -133,8 +133,12 @@ impl Index {
     fn note_hidden(&mut self, topic: &Topic, cost: usize) {
         self.hidden_bytes = self.hidden_bytes + topic.hidden_cost() - cost;
         match (cost > 0, topic.hidden() > 0) {
-            (false, true) => _ = self.hiding.insert(topic.name.clone()),
-            (true, false) => _ = self.hiding.remove(&topic.name),
+            (false, true) => {
+                self.hiding.insert(topic.name.clone());
+            }
+            (true, false) => {
+                self.hiding.remove(&topic.name);
+            }
             _ => {}
         }
     }
@@ -188,15 +192,19 @@ impl Index {
         rules: &[TopicRule],
         topics: impl Iterator<Item = &'a Topic>,
     ) {
-        let feeds = Vec::from_iter(rules.iter().filter(|it| it.is_feed));
-        let deciding = rules.iter().filter(|rule| {
-            let mut feeds = feeds.iter();
-            feeds.any(|feed| rule.prefix.starts_with(&feed.prefix))
-        });
-        let deciding = Vec::from_iter(deciding.map(|rule| TopicRule {
-            is_feed: rule.is_feed,
-            ..TopicRule::new(&rule.prefix)
-        }));
+        let feeds: Vec<_> = rules.iter().filter(|it| it.is_feed).collect();
+        let deciding: Vec<_> = rules
+            .iter()
+            .filter(|rule| {
+                feeds
+                    .iter()
+                    .any(|feed| rule.prefix.starts_with(&feed.prefix))
+            })
+            .map(|rule| TopicRule {
+                is_feed: rule.is_feed,
+                ..TopicRule::new(&rule.prefix)
+            })
+            .collect();
 
         if deciding != self.feed_rules.rules() {
             self.feed_rules.set_rules(&deciding);

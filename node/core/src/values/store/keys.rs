@@ -73,8 +73,10 @@ impl Keys {
     /// expired, `attempt` is stored as the first. A stored attempt stays the first even if its
     /// stamp is higher, because subscribers may already have its message.
     pub(super) fn admit(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Attempt {
-        let known = self.get(partition, key).copied();
-        let known = known.filter(|it| !it.has_expired(attempt.at));
+        let known = self
+            .get(partition, key)
+            .copied()
+            .filter(|it| !it.has_expired(attempt.at));
         if known.is_none() {
             self.note(partition, key, attempt);
         }
@@ -147,9 +149,11 @@ impl Keys {
 
     /// The idempotency keys of a partition, each with the first attempt to publish its message.
     pub(super) fn of(&self, partition: PartitionId) -> impl Iterator<Item = (u128, Attempt)> {
-        let keys = self.partitions.get(&partition).into_iter();
-        let all = keys.flat_map(|it| &it.attempts);
-        all.map(|(key, attempt)| (*key, *attempt))
+        self.partitions
+            .get(&partition)
+            .into_iter()
+            .flat_map(|it| &it.attempts)
+            .map(|(key, attempt)| (*key, *attempt))
     }
 
     /// Forgets the idempotency keys of a partition.
@@ -219,8 +223,12 @@ impl Keys {
             keys.attempts.shrink();
         }
         match keys.order.oldest() {
-            Some(next) => drop(self.oldest.insert((next, partition))),
-            None => drop(self.partitions.remove(&partition)),
+            Some(next) => {
+                self.oldest.insert((next, partition));
+            }
+            None => {
+                self.partitions.remove(&partition);
+            }
         }
         true
     }

@@ -83,9 +83,12 @@ impl Store {
 
     /// The topics of a partition that are deleted, evicted or expired.
     pub(crate) fn ended_in(&self, partition: PartitionId, now: Time) -> Vec<TopicEntries> {
-        let copy = self.copies.get(&partition).into_iter();
-        let ended = copy.flat_map(|it| it.topics.values().filter(|it| it.messages() == 0));
-        ended.filter_map(|it| export(it, now).last()).collect()
+        self.copies
+            .get(&partition)
+            .into_iter()
+            .flat_map(|it| it.topics.values().filter(|it| it.messages() == 0))
+            .filter_map(|it| export(it, now).last())
+            .collect()
     }
 
     /// Merges those of the received `topics` that this node already stores, and ignores the rest.
@@ -160,12 +163,13 @@ impl Store {
         // are merged below even if `other` lacks them, so that the resend gets the stamp of its
         // original.
         let is_hit = |it: &&Topic| it.all().any(|it| resends.contains_key(&it.id()));
-        let hit = copy
+        let hit: Vec<TopicEntries> = copy
             .topics
             .values()
             .take_while(|_| !resends.is_empty())
-            .filter(is_hit);
-        let hit: Vec<TopicEntries> = hit.map(|it| without_entries(&it.name)).collect();
+            .filter(is_hit)
+            .map(|it| without_entries(&it.name))
+            .collect();
         for parts in listed.chain(hit.chunks(1)) {
             is_new |= self.merge_listed(partition, parts, &resends, kinship, now);
         }
@@ -284,12 +288,13 @@ impl Store {
 
 impl PartitionCopy {
     pub(super) fn highest(&self, now: Time) -> Vec<FinishedIds> {
-        let all = self.numbers.iter();
-        all.map(|range| {
-            let last = MessageSeq::new(*range.numbers.end());
-            FinishedIds::highest(range.origin, last, age_ms(range.used_at, now))
-        })
-        .collect()
+        self.numbers
+            .iter()
+            .map(|range| {
+                let last = MessageSeq::new(*range.numbers.end());
+                FinishedIds::highest(range.origin, last, age_ms(range.used_at, now))
+            })
+            .collect()
     }
 }
 
@@ -331,9 +336,9 @@ fn merge_topic(
     now: Time,
 ) -> bool {
     let other = &parts[parts.len() - 1];
-    let before = Vec::from_iter(topic.entries().iter().map(Entry::rank));
+    let before: Vec<_> = topic.entries().iter().map(Entry::rank).collect();
     let theirs = parts.iter().flat_map(|it| &it.entries).map(Entry::from);
-    let mut united = Vec::from_iter(topic.all().cloned().chain(theirs));
+    let mut united: Vec<_> = topic.all().cloned().chain(theirs).collect();
     lower_resends(&mut united, resends);
     let is_later = other.forgotten > topic.forgotten;
     topic.forgotten = topic.forgotten.max(other.forgotten);
@@ -412,7 +417,7 @@ fn lower_resends(entries: &mut [Entry], resends: &Resends) {
         return;
     }
 
-    let stamps = BTreeSet::from_iter(entries.iter().map(|it| it.stamp));
+    let stamps: BTreeSet<_> = entries.iter().map(|it| it.stamp).collect();
     for entry in entries {
         match resends.get(&entry.id()) {
             Some((displaced, first)) if *displaced > first.stamp && !stamps.contains(displaced) => {

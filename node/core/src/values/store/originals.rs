@@ -15,7 +15,7 @@ const UNIQUE_BITS: u32 = 23;
 
 /// Replaces each saved message that is stored under another id by the stored one.
 pub(super) fn recognize<'a>(saved: &mut [StoredEntry], stored: impl Iterator<Item = &'a Entry>) {
-    let saved_ids = BTreeSet::from_iter(saved.iter().map(id_of));
+    let saved_ids: BTreeSet<_> = saved.iter().map(id_of).collect();
     let mut stored_ids = BTreeSet::new();
     let mut others: BTreeMap<(u64, &[u8]), VecDeque<&Entry>> = BTreeMap::new();
     for entry in stored {
@@ -53,12 +53,12 @@ pub(super) fn recognize<'a>(saved: &mut [StoredEntry], stored: impl Iterator<Ite
 
 /// The messages of both lists, each once, in their original order.
 pub(super) fn unite(stored: &[StoredEntry], saved: &[StoredEntry]) -> Vec<StoredEntry> {
-    let ids = BTreeSet::from_iter(stored.iter().map(id_of));
+    let ids: BTreeSet<_> = stored.iter().map(id_of).collect();
     let is_stored = |it: &StoredEntry| ids.contains(&id_of(it));
     // Among equal times, the first common message decides.
     let (before, rest) = saved.split_at(saved.iter().position(is_stored).unwrap_or(0));
     let after = rest.iter().filter(|it| !is_stored(it));
-    let mut all = Vec::from_iter(before.iter().chain(stored).chain(after).cloned());
+    let mut all: Vec<_> = before.iter().chain(stored).chain(after).cloned().collect();
     all.sort_by_key(time_of);
     all
 }
@@ -72,9 +72,10 @@ pub(super) fn restamp(entries: &mut [StoredEntry], first: Stamp, step: usize) {
 }
 
 fn set_stamp(entry: &mut StoredEntry, stamp: Stamp) {
-    (entry.origin, entry.number) = match topic::is_deletion(&entry.message) {
-        true => stand_in(stamp.get()),
-        false => restored_id(stamp, time_of(entry)),
+    (entry.origin, entry.number) = if topic::is_deletion(&entry.message) {
+        stand_in(stamp.get())
+    } else {
+        restored_id(stamp, time_of(entry))
     };
     entry.stamp = stamp;
 }
@@ -92,9 +93,10 @@ fn restored_id(stamp: Stamp, time: u64) -> Id {
 
 /// When a message was first stored, in units of 8 ms.
 fn time_in(id: Id, stamp: Stamp) -> u64 {
-    match is_restored(id, stamp) {
-        true => id.1.get() >> UNIQUE_BITS,
-        false => stamp.get() >> UNIQUE_BITS,
+    if is_restored(id, stamp) {
+        id.1.get() >> UNIQUE_BITS
+    } else {
+        stamp.get() >> UNIQUE_BITS
     }
 }
 

@@ -22,10 +22,9 @@ impl Store {
 
     /// Hints that the oldest message of each topic will be overwritten soon.
     pub(in crate::values) fn prefetch_messages(&self, partition: PartitionId) {
-        let oldest = self
-            .few_topics(partition)
-            .filter_map(|it| it.entries().front());
-        oldest.for_each(|it| prefetch(&it.message[..]));
+        self.few_topics(partition)
+            .filter_map(|it| it.entries().front())
+            .for_each(|it| prefetch(&it.message[..]));
     }
 
     fn few_topics(&self, partition: PartitionId) -> impl Iterator<Item = &Topic> {

@@ -31,8 +31,11 @@ impl Store {
             Bound::Unbounded => Bound::Included(stem),
             after => after,
         };
-        let names = self.index.names.range::<[u8], _>((from, Bound::Unbounded));
-        let names = names.map(|(name, partition)| (name, *partition));
+        let names = self
+            .index
+            .names
+            .range::<[u8], _>((from, Bound::Unbounded))
+            .map(|(name, partition)| (name, *partition));
         names.take_while(move |it| it.0.starts_with(stem))
     }
 
@@ -42,8 +45,10 @@ impl Store {
         partition: PartitionId,
         prefix: &[u8],
     ) -> Vec<TopicName> {
-        let copy = self.copies.get(&partition).into_iter();
-        copy.flat_map(|it| it.topics.names(stem(prefix)))
+        self.copies
+            .get(&partition)
+            .into_iter()
+            .flat_map(|it| it.topics.names(stem(prefix)))
             .cloned()
             .collect()
     }

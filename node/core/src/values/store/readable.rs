@@ -44,9 +44,10 @@ impl<'a> Readable<'a> {
         let newer = entries.len() - older;
         if (1..readable.len).contains(&newer) {
             let last_older = entries.get(older - 1).expect("not all entries are newer");
-            match hole_after(last_older.stamp) == topic.forgotten {
-                true => readable.has_hole = true,
-                false => readable.len = newer,
+            if hole_after(last_older.stamp) == topic.forgotten {
+                readable.has_hole = true
+            } else {
+                readable.len = newer
             }
         }
         readable

@@ -31,9 +31,10 @@ pub(in crate::values) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
 /// edge's write gets a made-up id, so that only its stamp orders it. Its real sequence number would
 /// put it behind newer messages that reached its origin first.
 pub(super) fn id_of(record: &Record) -> Id {
-    match is_of_edge(record) {
-        true => stand_in(record.origin.0 ^ mix(record.header.first.get())),
-        false => (record.origin, record.header.first),
+    if is_of_edge(record) {
+        stand_in(record.origin.0 ^ mix(record.header.first.get()))
+    } else {
+        (record.origin, record.header.first)
     }
 }
 

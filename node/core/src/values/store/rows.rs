@@ -17,8 +17,8 @@ impl Store {
     /// with the time since the last write to such a topic. A disk from before that write could
     /// bring an outdated value back.
     pub(in crate::values) fn take_forgotten(&mut self, now: Time) -> BTreeMap<PartitionId, Time> {
-        let touched = std::mem::take(&mut self.forgotten_at).into_iter();
-        touched
+        std::mem::take(&mut self.forgotten_at)
+            .into_iter()
             .map(|(partition, at)| (partition, clock(now).saturating_sub(at)))
             .collect()
     }
@@ -34,7 +34,10 @@ impl Store {
             return Vec::new();
         };
 
-        let taken = Vec::from_iter(new.range((partition, 0)..=(partition, u128::MAX)).copied());
+        let taken: Vec<_> = new
+            .range((partition, 0)..=(partition, u128::MAX))
+            .copied()
+            .collect();
         taken.iter().for_each(|it| _ = new.remove(it));
         let keys = taken.into_iter().filter_map(|(_, key)| {
             let it = self.keys.get(partition, key)?;
@@ -182,12 +185,14 @@ pub(super) fn topic_rows(
     let new = topic.all().rev().take_while(|it| Some(it.stamp) > written);
     // Give each row the fingerprint up to its own message, because a batch can end after any row.
     let mut rest = topic.fingerprint;
-    let mut entries = Vec::from_iter(new.map(|entry| {
-        let mut row = row(Some(entry.message.to_bytes()));
-        row.fingerprint = rest;
-        rest = rest.without(entry.id());
-        (rank(entry), row)
-    }));
+    let mut entries: Vec<_> = new
+        .map(|entry| {
+            let mut row = row(Some(entry.message.to_bytes()));
+            row.fingerprint = rest;
+            rest = rest.without(entry.id());
+            (rank(entry), row)
+        })
+        .collect();
     entries.reverse();
     let stay_from = written.map(|_| rank(first));
     TopicRows { stay_from, entries }
@@ -209,8 +214,7 @@ pub(in crate::values) fn topic_entries(
     let (forgotten, touched_at) =
         last.map_or((Stamp::ZERO, (0, 0)), |it| (it.forgotten, it.touched_at));
     let fingerprint = Appended(last.map(|it| it.fingerprint).unwrap_or_default());
-    let entries = rows.entries.into_iter();
-    let entries = entries.filter_map(|(rank, row)| {
+    let entries = rows.entries.into_iter().filter_map(|(rank, row)| {
         Some(StoredEntry {
             origin: Instance(rank.origin),
             number: rank.number,
@@ -221,9 +225,10 @@ pub(in crate::values) fn topic_entries(
 
     let mut topic = TopicEntries {
         name: name.to_vec(),
-        silent_ms: match is_live {
-            true => clocks.elapsed.saturating_sub(touched_at.1),
-            false => clocks.running.saturating_sub(touched_at.0),
+        silent_ms: if is_live {
+            clocks.elapsed.saturating_sub(touched_at.1)
+        } else {
+            clocks.running.saturating_sub(touched_at.0)
         },
         forgotten,
         entries: entries.collect(),

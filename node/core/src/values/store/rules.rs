@@ -32,7 +32,10 @@ impl Store {
         let mut dropped = PartitionSet::default();
         // Find the topics whose `keep` was removed or lowered. It suffices to compare `keep` at
         // each prefix of an old or a new rule, because a topic follows its longest matching prefix.
-        for prefix in Vec::from_iter(both.map(|it| it.prefix.as_bytes().to_vec())) {
+        for prefix in both
+            .map(|it| it.prefix.as_bytes().to_vec())
+            .collect::<Vec<_>>()
+        {
             let is_dropped = has_keep(&mut before, &prefix) && !has_keep(&mut self.rules, &prefix);
             if is_dropped || keep_of(&mut self.rules, &prefix) < keep_of(&mut before, &prefix) {
                 let (found, _) = self.partitions_with(&prefix, &PartitionSet::all());

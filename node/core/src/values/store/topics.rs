@@ -89,15 +89,18 @@ impl Topics {
         let chunk = self.chunk(prefix);
         let (Ok(start) | Err(start)) = find(chunk, prefix);
         let later = self.others.range::<[u8], _>((Excluded(prefix), Unbounded));
-        let topics = chunk[start..].iter().chain(later.flat_map(|it| it.1));
-        let names = topics.map(|it| &it.name);
-        names.take_while(move |it| it.starts_with(prefix))
+        chunk[start..]
+            .iter()
+            .chain(later.flat_map(|it| it.1))
+            .map(|it| &it.name)
+            .take_while(move |it| it.starts_with(prefix))
     }
 
     /// The chunk in which `name` belongs, with its key, unless that chunk is `first`.
     fn other(&self, name: &[u8]) -> Option<(&TopicName, &Vec<Topic>)> {
-        let mut before = self.others.range::<[u8], _>((Unbounded, Included(name)));
-        before.next_back()
+        self.others
+            .range::<[u8], _>((Unbounded, Included(name)))
+            .next_back()
     }
 
     fn chunk(&self, name: &[u8]) -> &[Topic] {

@@ -21,17 +21,19 @@ enum Storage {
 
 impl StoredMessage {
     pub(crate) fn copy_of(message: &[u8]) -> Self {
-        Self(match message.len() > DETACHED_BYTES {
-            true => Storage::Long(Box::new(Bytes::copy_from_slice(message))),
-            false => Storage::Short(message.into()),
+        Self(if message.len() > DETACHED_BYTES {
+            Storage::Long(Box::new(Bytes::copy_from_slice(message)))
+        } else {
+            Storage::Short(message.into())
         })
     }
 
     /// Copies a short message, and shares a long message, which must have its own buffer.
     pub(super) fn of_detached(message: &Bytes) -> Self {
-        match message.len() > DETACHED_BYTES {
-            true => Self(Storage::Long(Box::new(message.clone()))),
-            false => Self::copy_of(message),
+        if message.len() > DETACHED_BYTES {
+            Self(Storage::Long(Box::new(message.clone())))
+        } else {
+            Self::copy_of(message)
         }
     }
 

@@ -59,10 +59,9 @@ pub enum Reason {
 impl Wait {
     /// The total number of published messages in `all` that wait at the edge to go to the hub.
     pub fn messages_to_hub(all: &[Self]) -> u64 {
-        let messages = all
-            .iter()
-            .filter(|it| it.item == Item::Messages && !it.is_to_edge);
-        messages.fold(0, |sum, it| sum.saturating_add(it.count))
+        all.iter()
+            .filter(|it| it.item == Item::Messages && !it.is_to_edge)
+            .fold(0, |sum, it| sum.saturating_add(it.count))
     }
 }
 

@@ -32,9 +32,10 @@ pub struct Piece {
 impl Encode for Piece {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         (&self.finished, &self.message_ids, &self.tasks).encode(encoder)?;
-        match self.omitted.is_empty() {
-            true => self.notes.encode_before(&self.ages, encoder),
-            false => (Some(&self.notes.0), Some(&self.ages.0), &self.omitted).encode(encoder),
+        if self.omitted.is_empty() {
+            self.notes.encode_before(&self.ages, encoder)
+        } else {
+            (Some(&self.notes.0), Some(&self.ages.0), &self.omitted).encode(encoder)
         }
     }
 }

@@ -81,9 +81,10 @@ impl Registration {
             queue: Vec::<u8>::decode(decoder)?.into(),
             worker: Decode::decode(decoder)?,
             credit: Decode::decode(decoder)?,
-            affinity: match bool::decode(decoder)? {
-                true => Affinity::Sticky,
-                false => Affinity::None,
+            affinity: if bool::decode(decoder)? {
+                Affinity::Sticky
+            } else {
+                Affinity::None
             },
             silent: Decode::decode(decoder)?,
             leaves: Decode::decode(decoder)?,
@@ -97,7 +98,7 @@ fn encode_serial<E: Encoder>(all: &[Registration], encoder: &mut E) -> Result<()
     let serial = (0_u32..)
         .zip(all)
         .filter(|it| it.1.affinity == Affinity::Serial);
-    Trailing(Vec::from_iter(serial.map(|it| it.0))).encode(encoder)
+    Trailing(serial.map(|it| it.0).collect::<Vec<_>>()).encode(encoder)
 }
 
 fn decode_serial<D: Decoder>(all: &mut [Registration], decoder: &mut D) -> Result<(), DecodeError> {
@@ -135,8 +136,9 @@ impl Encode for Registrations {
 
 impl<Context> Decode<Context> for Registrations {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let all = (0..u64::decode(decoder)?).map(|_| Registration::decode_fields(decoder));
-        let mut all = all.collect::<Result<Vec<_>, _>>()?;
+        let mut all = (0..u64::decode(decoder)?)
+            .map(|_| Registration::decode_fields(decoder))
+            .collect::<Result<Vec<_>, _>>()?;
         decode_serial(&mut all, decoder)?;
         Ok(Self(all))
     }

@@ -146,7 +146,9 @@ impl Ancestry {
     pub(crate) fn merge(&mut self, other: &Self) -> bool {
         let before = self.clone();
         self.epoch = self.epoch.max(other.epoch);
-        other.versions.iter().for_each(|it| self.note(*it));
+        for version in &other.versions {
+            self.note(*version);
+        }
         self.epoch > before.epoch || !self.versions.iter().all(|it| before.has(it))
     }
 
@@ -166,8 +168,9 @@ impl Ancestry {
     }
 
     fn has(&self, version: &Version) -> bool {
-        let mut own = self.versions.iter();
-        own.any(|it| it.writer == version.writer && it.last >= version.last)
+        self.versions
+            .iter()
+            .any(|it| it.writer == version.writer && it.last >= version.last)
     }
 }
 

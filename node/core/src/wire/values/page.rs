@@ -66,9 +66,10 @@ impl Encode for Page {
             &self.heard,
         )
             .encode(encoder)?;
-        match self.is_complete.0 {
-            true => (Some(&self.pruned.0), Some(&self.stamps.0), true).encode(encoder),
-            false => self.pruned.encode_before(&self.stamps, encoder),
+        if self.is_complete.0 {
+            (Some(&self.pruned.0), Some(&self.stamps.0), true).encode(encoder)
+        } else {
+            self.pruned.encode_before(&self.stamps, encoder)
         }
     }
 }

@@ -40,9 +40,10 @@ impl Session<'_> {
                 return Ok(());
             }
 
-            let read = match self.is_scattered && self.driver.incomplete.read_limit().is_none() {
-                true => self.read_backlog()?,
-                false => self.read_once()?,
+            let read = if self.is_scattered && self.driver.incomplete.read_limit().is_none() {
+                self.read_backlog()?
+            } else {
+                self.read_once()?
             };
             self.drained = matches!(read, Read::Blocked);
 
@@ -92,8 +93,11 @@ impl Session<'_> {
     }
 
     pub(super) fn read_once(&mut self) -> io::Result<Read> {
-        let limit = self.driver.incomplete.read_limit();
-        let limit = limit.filter(|_| !self.hold.is_large());
+        let limit = self
+            .driver
+            .incomplete
+            .read_limit()
+            .filter(|_| !self.hold.is_large());
         let arena = &mut self.driver.arena.borrow_mut();
         self.pipe.read_at_most(arena, limit.unwrap_or(usize::MAX))
     }

@@ -116,9 +116,10 @@ impl Folder {
             wal.rewind();
         } else if std::mem::take(&mut self.unfolded.is_in_use) {
             // A leftover file does no harm, because the database no longer refers to it.
-            let _ = match std::mem::take(&mut self.unfolded.is_kept) {
-                true => self.set_wal_aside(),
-                false => fs::remove_file(self.wal_path()),
+            let _ = if std::mem::take(&mut self.unfolded.is_kept) {
+                self.set_wal_aside()
+            } else {
+                fs::remove_file(self.wal_path())
             };
         }
         Ok(())
@@ -181,9 +182,10 @@ impl Folder {
         if !self.unfolded.records.is_empty() && matches!(fs::exists(self.wal_path()), Ok(false)) {
             self.unfolded.is_lost = true;
         }
-        match self.unfolded.is_lost {
-            true => self.close_wal(),
-            false => Ok(()),
+        if self.unfolded.is_lost {
+            self.close_wal()
+        } else {
+            Ok(())
         }
     }
 

@@ -39,8 +39,9 @@ impl Folder {
         let was_open = self.file.is_some();
         self.put_back()?;
         if was_open || self.is_damaged {
-            let file = self.take_file();
-            let file = file.inspect_err(|_| self.unfolded.stop_appending());
+            let file = self
+                .take_file()
+                .inspect_err(|_| self.unfolded.stop_appending());
             self.file = Some(self.note_damage(file)?);
         }
         self.verify_wal()

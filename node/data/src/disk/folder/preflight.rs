@@ -26,8 +26,9 @@ impl Folder {
         };
         let data = path.join(DATA);
         let is_replicated = path.join(REPLICATED).exists();
-        let lock = check_writable(path).and_then(|()| open_existing(&path.join(LOCK)));
-        let lock = lock.map_err(|error| unusable(path, &error.into()))?;
+        let lock = check_writable(path)
+            .and_then(|()| open_existing(&path.join(LOCK)))
+            .map_err(|error| unusable(path, &error.into()))?;
         let file = open_existing(&data).map_err(|error| unusable(&data, &error.into()))?;
         if file.is_none() {
             return Ok(());

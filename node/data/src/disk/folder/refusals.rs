@@ -49,9 +49,10 @@ pub(super) fn check_commits(
     if loaded.tail.is_absent {
         let data = path.join(DATA);
         let error = FileError::LacksWal(wal::path_beside(&data));
-        let further = match is_replicated {
-            true => "Replicas take their place only if all other nodes have kept their logs",
-            false => "No other node has replicas",
+        let further = if is_replicated {
+            "Replicas take their place only if all other nodes have kept their logs"
+        } else {
+            "No other node has replicas"
         };
         return Err(FolderError(format!(
             "cannot read {}: {error}. {further}",

@@ -54,9 +54,10 @@ impl<'a> Closing<'a> {
 
     /// Whether the connection closes now. `is_busy` refers to the time since the last check.
     pub(super) fn check(&mut self, tunnel: Tunnel, is_busy: bool, now: Time) -> bool {
-        self.busy_checks = match is_busy {
-            true => BUSY_CHECKS.min(self.busy_checks + 1),
-            false => 0,
+        self.busy_checks = if is_busy {
+            BUSY_CHECKS.min(self.busy_checks + 1)
+        } else {
+            0
         };
         if self.busy_checks == BUSY_CHECKS {
             self.busy_until.set(now + KEEP_FOR);

@@ -97,8 +97,10 @@ impl Answer {
 
     /// The values of the fields with this lower-case name.
     pub(super) fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
-        let fields = self.fields.iter().filter(move |it| it.0 == name);
-        fields.map(|it| it.1.as_str())
+        self.fields
+            .iter()
+            .filter(move |it| it.0 == name)
+            .map(|it| it.1.as_str())
     }
 }
 

@@ -52,9 +52,10 @@ impl Logins {
         now: Instant,
     ) -> String {
         let has_worked = self.accepted.take().is_some_and(|it| Some(&it) == password);
-        let (time, notice) = match has_worked {
-            true => (SHORT_PAUSE, SHORT_PAUSE_NOTICE),
-            false => (PAUSE, PAUSE_NOTICE),
+        let (time, notice) = if has_worked {
+            (SHORT_PAUSE, SHORT_PAUSE_NOTICE)
+        } else {
+            (PAUSE, PAUSE_NOTICE)
         };
         let error = format!("{error}. {notice}");
         self.pause = Some(Pause {
@@ -96,7 +97,8 @@ impl Turns {
     ) -> Result<(), Failure> {
         let began = Instant::now();
         let turn = timeout(TURN_TIMEOUT, self.refusal.lock()).await;
-        (self.longest_wait_ms).fetch_max(began.elapsed().as_millis() as u64, Relaxed);
+        self.longest_wait_ms
+            .fetch_max(began.elapsed().as_millis() as u64, Relaxed);
 
         let Ok(mut refusal) = turn else {
             return login.await;

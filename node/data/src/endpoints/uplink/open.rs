@@ -79,12 +79,13 @@ pub(super) async fn open(target: Target, routes: Arc<Routes>) -> Result<Opened, 
     let may_be_filtered = routes.settings.proxy.is_some() && !stream.is_websocket();
     let has_answered = AtomicBool::new(false);
     let opened = shake_hands(stream, peer, target, &routes, &has_answered).await;
-    opened.map_err(
-        |error| match may_be_filtered && !has_answered.into_inner() {
-            true => format!("{error}. {ONLY_TLS}").into(),
-            false => error.into(),
-        },
-    )
+    opened.map_err(|error| {
+        if may_be_filtered && !has_answered.into_inner() {
+            format!("{error}. {ONLY_TLS}").into()
+        } else {
+            error.into()
+        }
+    })
 }
 
 /// Sets `has_answered` when the first byte arrives.

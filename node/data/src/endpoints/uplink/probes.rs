@@ -76,16 +76,20 @@ impl Probes {
             failing: None,
         };
         self.routes.resize(count, untried);
-        self.routes.iter_mut().for_each(|it| it.due = now);
+        for route in &mut self.routes {
+            route.due = now;
+        }
         self.is_login_refused = false;
     }
 
     /// The index and the error of each broken address.
     fn broken(&self) -> impl Iterator<Item = (usize, String)> {
-        let all = self.routes.iter().enumerate();
-        let failing = all.filter_map(|(index, it)| Some((index, it.failing.as_ref()?)));
-        let broken = failing.filter(|(_, it)| it.is_broken);
-        broken.map(|(index, it)| (index, it.error()))
+        self.routes
+            .iter()
+            .enumerate()
+            .filter_map(|(index, it)| Some((index, it.failing.as_ref()?)))
+            .filter(|(_, it)| it.is_broken)
+            .map(|(index, it)| (index, it.error()))
     }
 
     /// Notes that a real uplink has reached this address.
@@ -98,13 +102,23 @@ impl Probes {
 
     /// The address whose turn is next, and when.
     fn next(&self) -> Option<(usize, Instant)> {
-        let all = self.routes.iter().map(|it| it.due).enumerate();
-        all.min_by_key(|it| it.1).filter(|_| !self.is_login_refused)
+        self.routes
+            .iter()
+            .map(|it| it.due)
+            .enumerate()
+            .min_by_key(|it| it.1)
+            .filter(|_| !self.is_login_refused)
     }
 
     fn note(&mut self, index: usize, result: Result<(), Failure>, ping: Duration, now: Instant) {
-        let turns = self.routes.iter().filter(|it| it.failing.is_none());
-        let last_turn = turns.map(|it| it.due).max().unwrap_or(now).max(now);
+        let last_turn = self
+            .routes
+            .iter()
+            .filter(|it| it.failing.is_none())
+            .map(|it| it.due)
+            .max()
+            .unwrap_or(now)
+            .max(now);
         let route = &mut self.routes[index];
         match result {
             Ok(()) => {
@@ -224,7 +238,7 @@ mod tests {
 
     #[test]
     fn all_addresses_are_tried_at_the_start_and_then_one_each_hour() {
-        let probes = Vec::from_iter(day(|_| Ok(())).iter().map(|it| (it.0, it.1)));
+        let probes: Vec<_> = day(|_| Ok(())).iter().map(|it| (it.0, it.1)).collect();
         let first = [
             (0, 0),
             (0, 1),

@@ -30,7 +30,10 @@ pub(super) fn first_hops(settings: &Uplink) -> Vec<Address> {
     let all = &settings.addresses;
     match &settings.proxy {
         Some(proxy) => vec![Address::new(proxy.server.address.clone()); all.len()],
-        None => Vec::from_iter(all.iter().map(|it| Address::new(host_and_port(it)))),
+        None => all
+            .iter()
+            .map(|it| Address::new(host_and_port(it)))
+            .collect::<Vec<_>>(),
     }
 }
 

@@ -57,9 +57,10 @@ pub(super) async fn connect(
     let is_upgraded = answer.status == StatusCode::SWITCHING_PROTOCOLS
         && has("sec-websocket-accept", &derive_accept_key(key.as_bytes()))
         && has("sec-websocket-protocol", SUBPROTOCOL);
-    match is_upgraded {
-        true => Ok(Bridge::spawn(Box::new(stream), Role::Client)),
-        false => Err(explain(&answer, settings.proxy.is_some()).into()),
+    if is_upgraded {
+        Ok(Bridge::spawn(Box::new(stream), Role::Client))
+    } else {
+        Err(explain(&answer, settings.proxy.is_some()).into())
     }
 }
 
@@ -115,9 +116,12 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
 
 fn explain(answer: &Answer, has_proxy: bool) -> String {
     let status = answer.status;
-    let or_proxy = |text: String| match has_proxy {
-        true => format!("{text}. {INSPECTING_PROXY}"),
-        false => text,
+    let or_proxy = |text: String| {
+        if has_proxy {
+            format!("{text}. {INSPECTING_PROXY}")
+        } else {
+            text
+        }
     };
     if let Some(refusal) = answer.values(REFUSAL_HEADER).next() {
         let text = format!("the hub answers {status}: {refusal}");

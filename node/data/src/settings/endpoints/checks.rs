@@ -39,8 +39,10 @@ pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), Co
 impl Endpoint {
     /// Why the endpoint is invalid by itself, or `None` if it is valid.
     pub fn problem(&self) -> Option<String> {
-        let wrong = self.wrong_address().or_else(|| self.wrong_key());
-        let wrong = wrong.or_else(|| self.wrong_security());
+        let wrong = self
+            .wrong_address()
+            .or_else(|| self.wrong_key())
+            .or_else(|| self.wrong_security());
         wrong.map(String::from).or_else(|| self.wrong_value())
     }
 
@@ -196,8 +198,10 @@ impl Endpoint {
     /// prefixes must overlap both in the program and in the mesh.
     fn overlap_with<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
         let common = |one: Vec<&'a str>, other: Vec<&'a str>| {
-            let mut pairs = one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b)));
-            let pair = pairs.find(|(a, b)| a.starts_with(b) || b.starts_with(a));
+            let pair = one
+                .iter()
+                .flat_map(|a| other.iter().map(move |b| (*a, *b)))
+                .find(|(a, b)| a.starts_with(b) || b.starts_with(a));
             pair.map(|(a, b)| a.max(b))
         };
         common(self.program_prefixes(), other.program_prefixes())?;
@@ -206,9 +210,10 @@ impl Endpoint {
 
     /// The prefixes of the messages that cross the endpoint, as the program sees them.
     pub(crate) fn program_prefixes(&self) -> Vec<&str> {
-        match self.prefixes.is_empty() {
-            true => vec![""],
-            false => self.prefixes.iter().map(String::as_str).collect(),
+        if self.prefixes.is_empty() {
+            vec![""]
+        } else {
+            self.prefixes.iter().map(String::as_str).collect()
         }
     }
 

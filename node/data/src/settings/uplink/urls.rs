@@ -71,16 +71,22 @@ impl FromStr for ProxyUrl {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const FORM: &str = "must be http://HOST:PORT or http://USER@HOST:PORT";
         let is_line = text.len() <= MAX_URL_BYTES && !text.contains(char::is_control);
-        let rest = text.strip_prefix("http://").filter(|_| is_line);
-        let rest = rest.ok_or(FORM)?;
+        let rest = text
+            .strip_prefix("http://")
+            .filter(|_| is_line)
+            .ok_or(FORM)?;
         let (user, address) = rest.rsplit_once('@').unwrap_or(("", rest));
         let user = Vec::from_iter(percent_decode_str(user));
         if user.contains(&b':') {
             return Err("must have no password: name its file in uplink-proxy-password-file");
         }
 
-        let uri = address.trim_end_matches('/').parse::<Uri>().ok();
-        let uri = uri.filter(|it| it.scheme().is_none()).ok_or(FORM)?;
+        let uri = address
+            .trim_end_matches('/')
+            .parse::<Uri>()
+            .ok()
+            .filter(|it| it.scheme().is_none())
+            .ok_or(FORM)?;
         Ok(Self {
             text: text.into(),
             server: Server::of(&uri, None).ok_or(FORM)?,
@@ -98,9 +104,10 @@ impl fmt::Display for ProxyUrl {
 impl Server {
     fn of(uri: &Uri, default_port: Option<u16>) -> Option<Self> {
         let host = uri.host()?;
-        let port = match uri.authority()?.as_str() == host {
-            true => default_port?,
-            false => uri.port_u16().filter(|it| *it > 0)?,
+        let port = if uri.authority()?.as_str() == host {
+            default_port?
+        } else {
+            uri.port_u16().filter(|it| *it > 0)?
         };
         Some(Self {
             address: format!("{host}:{port}"),

@@ -65,11 +65,13 @@ impl Sealer {
         std::mem::take(&mut self.outgoing_plain)
     }
 
-    /// Encrypts enough frames for one write. `waiting_bytes` is the total size of the waiting frames.
+    /// Encrypts enough frames for one write. `waiting_bytes` is the size of all that wait.
     pub(super) fn seal(&mut self, waiting_bytes: usize) {
         let plain = &mut self.plain;
-        let first = plain.front().and_then(|first| frame_at(first, 0));
-        let first = first.map_or(0, |frame| frame.length as usize);
+        let first = plain
+            .front()
+            .and_then(|first| frame_at(first, 0))
+            .map_or(0, |frame| frame.length as usize);
         // Reserve generously, so that the buffer rarely grows: encryption adds a fixed overhead to
         // each frame, and the last frame of a write can exceed its limit.
         let expected = (2 * waiting_bytes).min(WRITE_BYTES + WRITE_BYTES / 8);

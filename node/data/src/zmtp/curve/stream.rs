@@ -206,9 +206,10 @@ impl Encrypted {
 
         let written = write(&sealer.outgoing)?;
         sealer.outgoing.advance(written);
-        match sealer.is_writing() {
-            true => Ok(0),
-            false => Ok(sealer.finish()),
+        if sealer.is_writing() {
+            Ok(0)
+        } else {
+            Ok(sealer.finish())
         }
     }
 }
@@ -344,7 +345,7 @@ mod tests {
     #[test]
     fn large_frames_stay_within_their_budget_and_arrive_unchanged() {
         const LARGE: usize = 700_000;
-        let body = Vec::from_iter((0..LARGE).map(|it| (it % 251) as u8));
+        let body: Vec<_> = (0..LARGE).map(|it| (it % 251) as u8).collect();
         let frames = [
             frame(true, b"topic"),
             frame(true, &body),
@@ -361,7 +362,7 @@ mod tests {
             stalled.push((client, server, out));
         }
         let is_whole = |it: &Encrypted| it.sealer.peek().unwrap().outgoing.len() > LARGE;
-        let wholes = Vec::from_iter(stalled.iter().map(|it| is_whole(&it.1)));
+        let wholes: Vec<_> = stalled.iter().map(|it| is_whole(&it.1)).collect();
         assert_eq!(wholes, [true, true, false, false]);
 
         // The last connection finds no room in the budget at all. The others find some later.

@@ -150,14 +150,20 @@ impl Ledger {
     /// Their items leave the ledger at once, or more connections would be closed than needed.
     fn shrink_to(&mut self, bytes: usize, before: u64) -> bool {
         while self.bytes > bytes {
-            let accounts = self.accounts.values();
-            let slowest = accounts.map(|(it, _)| (it.progress.load(Relaxed), it.id));
-            let slowest = slowest.min().filter(|(at, _)| *at < before);
-            let Some((account, items)) = slowest.and_then(|it| self.accounts.remove(&it.1)) else {
+            let Some((account, items)) = self
+                .accounts
+                .values()
+                .map(|(it, _)| (it.progress.load(Relaxed), it.id))
+                .min()
+                .filter(|(at, _)| *at < before)
+                .and_then(|it| self.accounts.remove(&it.1))
+            else {
                 return false;
             };
             (account.close)();
-            items.into_iter().for_each(|it| self.release(it));
+            for item in items {
+                self.release(item);
+            }
         }
         true
     }

@@ -108,9 +108,10 @@ impl Bridge {
         if interest.is_writable() && channels.frames.poll_reserve(context).is_ready() {
             ready |= Ready::WRITABLE;
         }
-        match ready.is_empty() {
-            true => Poll::Pending,
-            false => Poll::Ready(ready),
+        if ready.is_empty() {
+            Poll::Pending
+        } else {
+            Poll::Ready(ready)
         }
     }
 
@@ -223,10 +224,16 @@ async fn receive(
 ) {
     while end.get().is_none() {
         match incoming.next().await {
-            Ok(Piece::Data { bytes, .. }) => drop(pieces.send(bytes).await),
-            Ok(Piece::Ping(data)) => drop(pings.send_replace(data)),
+            Ok(Piece::Data { bytes, .. }) => {
+                let _ = pieces.send(bytes).await;
+            }
+            Ok(Piece::Ping(data)) => {
+                pings.send_replace(data);
+            }
             Ok(Piece::Pong(_)) => {}
-            Err(reason) => _ = end.set(reason),
+            Err(reason) => {
+                let _ = end.set(reason);
+            }
         }
     }
 }
@@ -310,7 +317,9 @@ mod tests {
                 received
             });
             assert_eq!(bridge.read_u8().await.unwrap(), b'a');
-            let sent = Vec::from_iter((0..9 * MESSAGE_BYTES + 3).map(|it| (it % 251) as u8));
+            let sent: Vec<_> = (0..9 * MESSAGE_BYTES + 3)
+                .map(|it| (it % 251) as u8)
+                .collect();
             bridge.write_all(&sent).await.unwrap();
             bridge.end();
             let mut rest = Vec::new();

@@ -106,9 +106,10 @@ pub(in crate::control) async fn retry(
     State(shared): Asked,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
-    let action = match query.failed {
-        true => Action::RetryFailed,
-        false => Action::RetryDead,
+    let action = if query.failed {
+        Action::RetryFailed
+    } else {
+        Action::RetryDead
     };
     without_id(&shared, query, action).await
 }

@@ -81,7 +81,7 @@ impl Page {
         let head = body.split_to(line.map_or(bytes, |it| it + 1));
         let head: Head = serde_json::from_slice(&head).ok()?;
         let raw = |it: &String| Bytes::from(text::bytes(it));
-        let whole = |it: &Vec<String>| message(&Vec::from_iter(it.iter().map(raw))).into();
+        let whole = |it: &Vec<String>| message(&it.iter().map(raw).collect::<Vec<_>>()).into();
         let topic = |it: &report::Value| (raw(&it.topic), it.messages.iter().map(whole).collect());
         let mut topics: Vec<Topic> = head.values.values.iter().map(topic).collect();
         for (name, lengths) in head.lengths {
@@ -152,8 +152,9 @@ impl Page {
     pub(super) fn for_client(self, mut silent: Vec<String>, missing: Missing) -> Body {
         let next = json!(self.next());
         self.stream(r#"{"values":["#.into(), true, move || {
-            let field = missing.add_to(&mut silent);
-            let field = field.map_or(String::new(), |it| format!(r#","missing":{it}"#));
+            let field = missing
+                .add_to(&mut silent)
+                .map_or(String::new(), |it| format!(r#","missing":{it}"#));
             format!(r#"],"next":{next},"silent":{}{field}}}"#, json!(silent))
         })
     }
@@ -201,8 +202,10 @@ impl Page {
         encoder.into_body(self.charges, move |encoder| {
             if let Some((index, (name, messages))) = topics.next() {
                 encoder.raw(if index > 0 { "," } else { "" });
-                let age = self.ages.first_key_value();
-                let age = age.and_then(|_| self.ages.get(&text::of(&name)));
+                let age = self
+                    .ages
+                    .first_key_value()
+                    .and_then(|_| self.ages.get(&text::of(&name)));
                 encoder.raw(r#"{"topic":"#).escaped(name);
                 if let Some(seconds) = age {
                     encoder.raw(format!(r#","age_seconds":{seconds}"#));

@@ -33,7 +33,7 @@ impl Query {
 
         let names = names(uri)?;
         let cursors = cursors(&last_id(uri, headers), names.len())?;
-        let topics = Vec::from_iter(names.into_iter().zip(cursors));
+        let topics: Vec<_> = names.into_iter().zip(cursors).collect();
         if let Some((name, _)) = topics.iter().find(|(name, it)| !is_valid(name, it)) {
             return Err(Failure::bad_request(format!(
                 "the cursor for {} is damaged, or belongs to another topic: use the id of an \
@@ -79,14 +79,15 @@ fn cursors(id: &str, count: usize) -> Result<Vec<String>, Failure> {
     if ["", NOW].contains(&id) {
         return Ok(vec![id.into(); count]);
     }
-    let cursors = Vec::from_iter(id.split(SEPARATOR).map(String::from));
-    match cursors.len() == count {
-        true => Ok(cursors),
-        false => Err(Failure::bad_request(format!(
+    let cursors: Vec<_> = id.split(SEPARATOR).map(String::from).collect();
+    if cursors.len() == count {
+        Ok(cursors)
+    } else {
+        Err(Failure::bad_request(format!(
             "the id needs one cursor for each topic, with dots between them, but has {} for \
              {count}: add an empty one or `now` for a new topic, and remove that of a former one",
             cursors.len()
-        ))),
+        )))
     }
 }
 

@@ -58,9 +58,10 @@ impl Topics {
     pub(super) fn new(query: Query) -> Self {
         let all = query.topics.into_iter().map(|(name, cursor)| Topic {
             name: name.into(),
-            progress: match cursor.is_empty() {
-                true => Progress::Unplaced,
-                false => Progress::Placed,
+            progress: if cursor.is_empty() {
+                Progress::Unplaced
+            } else {
+                Progress::Placed
             },
             cursor,
         });
@@ -73,7 +74,7 @@ impl Topics {
 
     /// The line with the id of an event.
     pub(super) fn id_line(&self) -> String {
-        let cursors = Vec::from_iter(self.all.iter().map(|it| it.cursor.as_str()));
+        let cursors: Vec<_> = self.all.iter().map(|it| it.cursor.as_str()).collect();
         format!("id: {}\n", cursors.join(SEPARATOR))
     }
 
@@ -87,9 +88,10 @@ impl Topics {
     }
 
     pub(super) fn next_question(&self, topic: usize) -> Question {
-        match self.wants_caught_up && self.all[topic].progress == Progress::Placed {
-            true => Question::End(topic),
-            false => Question::Page(topic),
+        if self.wants_caught_up && self.all[topic].progress == Progress::Placed {
+            Question::End(topic)
+        } else {
+            Question::Page(topic)
         }
     }
 

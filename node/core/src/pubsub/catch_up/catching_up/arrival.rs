@@ -131,9 +131,10 @@ fn take_page(
     let numbered = read.and(&page.numbers().map(|it| it.partition).collect());
     numbered.iter().for_each(|it| received.include(&heard, it));
     cover(context, client, page, &read);
-    match is_complete {
-        true => finish(context, client, &prefix, is_repeated),
-        false => ask(context, client, Some(&prefix)),
+    if is_complete {
+        finish(context, client, &prefix, is_repeated)
+    } else {
+        ask(context, client, Some(&prefix))
     }
     Ok(())
 }
@@ -154,8 +155,9 @@ fn deliver_page(
     page.batch.for_each_record(|header, chunk, range| {
         let partition = header.stream.partition();
         let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
-        let topics = topics.stamped(&mut stamps);
-        let topics = topics.without_feeds(&mut context.orders);
+        let topics = topics
+            .stamped(&mut stamps)
+            .without_feeds(&mut context.orders);
         if read.contains(partition) {
             for topic in topics.iter() {
                 if topic.value().is_some() {
@@ -186,8 +188,10 @@ fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionS
     if !context.clients.is_withdrawn()
         && let Some(progress) = context.clients.progress_mut(client)
     {
-        let last = page.numbers().filter(|it| read.contains(it.partition));
-        let last = last.map(|it| ((it.origin, StreamId::values(it.partition)), it.number));
+        let last = page
+            .numbers()
+            .filter(|it| read.contains(it.partition))
+            .map(|it| ((it.origin, StreamId::values(it.partition)), it.number));
         progress.cover(&Vec::from_iter(last));
     }
 }
@@ -251,9 +255,10 @@ fn deliver(
     let last = topic.spans.len() - 1;
     // Send a watcher the topic's last message even if it has that message already, because a
     // watcher deletes the topics that its snapshot lacks.
-    let first = match is_repeated || is_watcher && first > last {
-        true => last,
-        false => first,
+    let first = if is_repeated || is_watcher && first > last {
+        last
+    } else {
+        first
     };
 
     // Queue the values without sequence numbers, because messages in a page have none. They count
@@ -276,9 +281,10 @@ fn deliver(
             messages: 1,
         };
         let values = ValuesInfo::unknown(topic.partition);
-        match is_watcher {
-            true => snapshots::queue(context, client, segment, Some(values)),
-            false => _ = push(context, &[client.0], lane, Some(values), segment),
+        if is_watcher {
+            snapshots::queue(context, client, segment, Some(values))
+        } else {
+            _ = push(context, &[client.0], lane, Some(values), segment)
         }
     }
 }

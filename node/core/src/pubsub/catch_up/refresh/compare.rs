@@ -245,7 +245,7 @@ pub(crate) fn handle_page(
         complete_at: page.is_complete.0.then_some(request.version),
         ..Pass::default()
     };
-    let pruned = BTreeSet::from_iter(page.pruned.iter());
+    let pruned: BTreeSet<_> = page.pruned.iter().collect();
     let mut current = PartitionSet::default();
     for partition in read.iter() {
         let stored = partitions.remove(&partition).unwrap_or_default();
@@ -253,14 +253,15 @@ pub(crate) fn handle_page(
         let ([lost, expired], evicted) =
             lost::values(context, partition, is_pruned, &request.prefix, &stored);
         let deleted = lost::deletions(context, partition, &stored);
-        match pass.compare(
+        if pass.compare(
             context,
             partition,
             &[stored, lost, deleted, expired],
             &evicted,
         ) {
-            true => current.insert(partition),
-            false => context.refresh.deferred.insert(partition),
+            current.insert(partition)
+        } else {
+            context.refresh.deferred.insert(partition)
         };
         if pass.is_calm {
             received.include(&heard, partition);
@@ -285,7 +286,8 @@ pub(crate) fn handle_page(
 
 impl Pass {
     fn may_take_back(&self, latest: &Latest, name: &[u8]) -> bool {
-        (self.complete_at).is_some_and(|it| !latest.has_changed(name, it))
+        self.complete_at
+            .is_some_and(|it| !latest.has_changed(name, it))
     }
 
     /// Whether a topic's value in the page replaces the value that this node's subscribers have.
@@ -322,8 +324,9 @@ impl Pass {
             let mut clients = waiting.clone();
             let latest = &context.refresh.latest;
             if self.counts(latest, &topic) {
-                let lacking = pass_on(context, &topic, None).into_iter();
-                let others = lacking.filter(|it| waiting.binary_search(it).is_err());
+                let others = pass_on(context, &topic, None)
+                    .into_iter()
+                    .filter(|it| waiting.binary_search(it).is_err());
                 clients.extend(others.filter(|it| self.has_room(context, *it)));
             } else if !topic.is_known(latest) {
                 continue;
@@ -357,15 +360,20 @@ impl Pass {
     /// Returns the subscribers that wait for missed values of `partition` and have room in their
     /// queues, sorted by id. They no longer count as waiting for that partition.
     fn take_waiting(&mut self, context: &mut Context, partition: PartitionId) -> Vec<ClientId> {
-        let all = context.refresh.waiting.iter();
-        let waiting = all.filter(|(_, it)| it.partitions.contains(partition));
-        let mut waiting: Vec<ClientId> = waiting.map(|(id, _)| *id).collect();
+        let mut waiting: Vec<ClientId> = context
+            .refresh
+            .waiting
+            .iter()
+            .filter(|(_, it)| it.partitions.contains(partition))
+            .map(|(id, _)| *id)
+            .collect();
         waiting.retain(|id| {
             let has_room = self.has_room(context, *id);
             let waiting = context.refresh.waiting.entry(*id).or_default();
-            match has_room {
-                true => _ = waiting.partitions.remove(partition),
-                false => waiting.was_full = true,
+            if has_room {
+                _ = waiting.partitions.remove(partition)
+            } else {
+                waiting.was_full = true
             }
             has_room
         });
@@ -434,8 +442,11 @@ pub(super) fn pass_on(
         })
     };
 
-    let ids = ids.into_iter().map(ClientId);
-    ids.filter(|id| reader != Some(*id)).filter(lacks).collect()
+    ids.into_iter()
+        .map(ClientId)
+        .filter(|id| reader != Some(*id))
+        .filter(lacks)
+        .collect()
 }
 
 /// Queues for each of `clients` the messages of a topic that it has missed. For some clients, it is

@@ -50,7 +50,7 @@ pub(crate) fn note_unread(
     let start = of_names(prefix);
     let latest = &context.refresh.latest;
     let all = latest.with_prefix(start).map(|it| (it.1.partition, it.0));
-    let mut topics = Vec::from_iter(all.take(partitions.len()));
+    let mut topics: Vec<_> = all.take(partitions.len()).collect();
     // If the prefix matches at least as many topics as there are `partitions`, look the topics up
     // by partition. This function runs for each page, so scanning all topics of the prefix every
     // time would be slow.

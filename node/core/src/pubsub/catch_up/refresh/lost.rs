@@ -68,10 +68,13 @@ pub(super) fn deletions(
     partition: PartitionId,
     page: &PageTopics,
 ) -> PageTopics {
-    let waiting = context.refresh.waiting.iter();
-    let waiting = waiting.filter(|it| it.1.partitions.contains(partition));
-    let clients = waiting.filter_map(|it| context.clients.get(*it.0));
-    let missed = clients.flat_map(|it| it.queue().missed.deletions_in(partition));
+    let missed = context
+        .refresh
+        .waiting
+        .iter()
+        .filter(|it| it.1.partitions.contains(partition))
+        .filter_map(|it| context.clients.get(*it.0))
+        .flat_map(|it| it.queue().missed.deletions_in(partition));
     let mut present = None;
     let mut messages = Vec::new();
     for deletion in BTreeSet::from_iter(missed) {

@@ -116,8 +116,10 @@ impl Subscriptions {
             // If a client has unsubscribed from the group at this node, keep that as the reason for
             // its absence, instead of `how`. The group's former node may have seen only a
             // disconnect, when the client moved here.
-            let own = self.absent.departure(name);
-            let own = own.filter(|it| *it == Departure::Unsubscribed);
+            let own = self
+                .absent
+                .departure(name)
+                .filter(|it| *it == Departure::Unsubscribed);
             if self.absent.begin(name, own.unwrap_or(how), has_credit) {
                 self.keep(context, name);
             }
@@ -156,7 +158,9 @@ impl Subscriptions {
     /// Calls `names` only if any group is waiting.
     pub(crate) fn prolong_absences(&mut self, names: impl FnOnce() -> BTreeSet<Bytes>) {
         if !self.absent.is_empty() {
-            names().iter().for_each(|it| self.absent.prolong(it));
+            for name in names().iter() {
+                self.absent.prolong(name);
+            }
         }
     }
 

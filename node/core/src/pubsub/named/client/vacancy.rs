@@ -73,17 +73,21 @@ impl NamedClient {
     /// reports a higher `claim` to the same term. A node that starts alone makes such a claim,
     /// before the other nodes send it the client's messages.
     pub(super) fn wins_tie(&self, claim: Tenure, from: Instance, age: Age) -> bool {
-        let is_younger = claim.node.is_some_and(|node| match node == from {
-            true => age == Age::Younger,
-            false => (self.others.get(&node)).is_some_and(|it| it.age == Age::Younger),
+        let is_younger = claim.node.is_some_and(|node| {
+            if node == from {
+                age == Age::Younger
+            } else {
+                (self.others.get(&node)).is_some_and(|it| it.age == Age::Younger)
+            }
         });
         let is_tie = claim > self.tenure && claim.term == self.tenure.term;
         is_tie && is_younger && !self.is_leaving && !self.is_silent
     }
 
     fn rivals(&self, context: &Context) -> impl Iterator<Item = (&Instance, &Other)> {
-        let others = self.others.iter();
-        others.filter(|(node, _)| is_reachable(context, **node))
+        self.others
+            .iter()
+            .filter(|(node, _)| is_reachable(context, **node))
     }
 
     /// A new connection waits for each one that may be older, also at a silent node: after a cut,

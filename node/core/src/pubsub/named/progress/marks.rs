@@ -58,8 +58,10 @@ impl Progress {
     /// Removes and returns the subscribed prefixes whose last values were queued here, but not all
     /// received by the client. If this node stops delivering, they must be fetched again.
     pub(crate) fn take_unread(&mut self) -> Vec<Vec<u8>> {
-        let unread = std::mem::take(&mut self.read).into_iter();
-        unread.map(|(prefix, _)| prefix).collect()
+        std::mem::take(&mut self.read)
+            .into_iter()
+            .map(|(prefix, _)| prefix)
+            .collect()
     }
 
     /// Whether the client has received all last values of a subscription.

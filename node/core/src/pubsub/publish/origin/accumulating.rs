@@ -88,9 +88,11 @@ impl Origin {
         owner: &mut Owner,
         receiver: &mut Receiver,
     ) {
-        let all = self.accumulators.iter();
-        let due = all.filter(|(id, it)| has_room(context, **id, it) || is_late(context, it));
-        for client in Vec::from_iter(due.map(|(id, _)| *id)) {
+        let due = self
+            .accumulators
+            .iter()
+            .filter(|(id, it)| has_room(context, **id, it) || is_late(context, it));
+        for client in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             if let Some(accumulator) = self.accumulators.remove(&client) {
                 self.fill_window(context, owner, receiver, client, accumulator);
             }
@@ -130,8 +132,10 @@ impl Origin {
         receiver: &mut Receiver,
         stream: StreamId,
     ) {
-        let all = self.accumulators.iter_mut();
-        let buckets = all.filter_map(|(id, it)| Some((*id, it.take_stream(stream)?)));
+        let buckets = self
+            .accumulators
+            .iter_mut()
+            .filter_map(|(id, it)| Some((*id, it.take_stream(stream)?)));
         for (client, bucket) in Vec::from_iter(buckets) {
             self.send_bucket(context, owner, receiver, client, &bucket);
         }

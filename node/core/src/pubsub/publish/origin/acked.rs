@@ -74,9 +74,10 @@ impl Origin {
 
         let is_held = self.newcomer.holds(context);
         let needs_receiver = !is_value && !is_stored && !client.is_internal();
-        let Segment { bytes, .. } = match is_stored {
-            true => system::stored(key, &topic, &rest),
-            false => system::acked(key, &topic, &rest),
+        let Segment { bytes, .. } = if is_stored {
+            system::stored(key, &topic, &rest)
+        } else {
+            system::acked(key, &topic, &rest)
         };
         if is_held {
             groups.clear();
@@ -164,7 +165,10 @@ impl Origin {
         {
             Some(PublishError::LacksRules)
         } else {
-            let is_full = (self.in_flight.acked).is_full_for(context, topic, bytes, partition);
+            let is_full = self
+                .in_flight
+                .acked
+                .is_full_for(context, topic, bytes, partition);
             is_full.then_some(PublishError::Full)
         }
     }

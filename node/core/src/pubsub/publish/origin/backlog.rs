@@ -57,11 +57,13 @@ impl Backlog {
     }
 
     pub(crate) fn clients(&self) -> BTreeSet<ClientId> {
-        let clients = self.queue.iter().filter_map(|waiting| match waiting {
-            Waiting::Published(client, ..) | Waiting::Acked(client, _) => Some(*client),
-            Waiting::Given(..) => None,
-        });
-        clients.collect()
+        self.queue
+            .iter()
+            .filter_map(|waiting| match waiting {
+                Waiting::Published(client, ..) | Waiting::Acked(client, _) => Some(*client),
+                Waiting::Given(..) => None,
+            })
+            .collect()
     }
 
     fn take(&mut self, count: usize) -> VecDeque<Waiting> {

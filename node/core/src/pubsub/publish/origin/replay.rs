@@ -60,8 +60,10 @@ impl Copied {
     /// Whether the group of `queue` has got the message, under any of its prefixes.
     fn has_reached(&self, queue: &[u8]) -> bool {
         let group = parts(queue).map(|it| it.0);
-        let mut reached = self.queues.iter().filter_map(|it| parts(it));
-        reached.any(|it| Some(it.0) == group)
+        self.queues
+            .iter()
+            .filter_map(|it| parts(it))
+            .any(|it| Some(it.0) == group)
     }
 }
 
@@ -99,8 +101,10 @@ impl Replay {
     }
 
     fn has_met_peers(&self, context: &Context) -> bool {
-        let mut peers = context.peers.iter();
-        peers.all(|it| self.peers.get(&it.instance()) == Some(&Acquaintance::Met))
+        context
+            .peers
+            .iter()
+            .all(|it| self.peers.get(&it.instance()) == Some(&Acquaintance::Met))
     }
 
     /// Whether the peer in `slot`, which announces the group `name`, has had it before they met.
@@ -128,12 +132,17 @@ impl Replay {
         self.served.retain(|it| all.contains(it));
 
         let is_brought = |name: &[u8]| {
-            let mut slots = nodes.ids_of(name).iter();
-            slots.any(|it| self.has_brought(context, *it, name))
+            nodes
+                .ids_of(name)
+                .iter()
+                .any(|it| self.has_brought(context, *it, name))
         };
         let unserved = all.difference(&self.served);
-        let brought = unserved.filter(|it| has_credit(nodes, it) && !is_nameless(it));
-        let brought = BTreeSet::from_iter(brought.filter(|it| is_brought(it)).cloned());
+        let brought: BTreeSet<_> = unserved
+            .filter(|it| has_credit(nodes, it) && !is_nameless(it))
+            .filter(|it| is_brought(it))
+            .cloned()
+            .collect();
         self.served.extend(brought.iter().cloned());
 
         if !brought.is_subset(&self.known) {

@@ -51,9 +51,10 @@ impl Storing {
     /// Notes an acked message without a receiver.
     pub(super) fn note_unreceived(&mut self, topic: &[u8], now: Time) {
         let is_forbidden = self.allowed.as_ref().is_some_and(|it| !it.covers(topic));
-        let all = match is_forbidden && !self.local.covers(topic) {
-            true => &mut self.forbidden,
-            false => &mut self.unwanted,
+        let all = if is_forbidden && !self.local.covers(topic) {
+            &mut self.forbidden
+        } else {
+            &mut self.unwanted
         };
         *all = Some(Unreceived {
             messages: 1 + all.as_ref().map_or(0, |it| it.messages),
@@ -86,9 +87,10 @@ impl Storing {
         }
 
         self.overflowed += u64::from(self.is_full);
-        match self.is_full && self.refuses {
-            true => Err(PublishError::OutboxFull),
-            false => Ok(!self.is_full),
+        if self.is_full && self.refuses {
+            Err(PublishError::OutboxFull)
+        } else {
+            Ok(!self.is_full)
         }
     }
 }

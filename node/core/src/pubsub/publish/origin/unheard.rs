@@ -93,8 +93,8 @@ impl Unheard {
 
             let prefixes = unheard
                 .into_iter()
-                .filter_map(|it| Some(Bytes::copy_from_slice(parts(it)?.1)));
-            let prefixes = prefixes.collect();
+                .filter_map(|it| Some(Bytes::copy_from_slice(parts(it)?.1)))
+                .collect();
             missed = self.acked.take(&prefixes, &prefixes);
             self.stored.take_if(|_| missed.messages > 0);
 

@@ -50,9 +50,10 @@ impl Members {
             Message::Answer {
                 version,
                 joined: context.has_joined,
-                members: match digest == Some(sessions.digest(context.me)) {
-                    true => Vec::new(),
-                    false => sessions.list_for(instance, context.awake_time()),
+                members: if digest == Some(sessions.digest(context.me)) {
+                    Vec::new()
+                } else {
+                    sessions.list_for(instance, context.awake_time())
                 },
             }
         } else if let Some(since) = context.unknown_interest.aware_again(instance, acked) {

@@ -11,8 +11,10 @@ impl Client {
     /// stops delivering to it. Returns `None` if none is due, or if the client does not subscribe
     /// to that topic. The message bypasses the client's queue, where it could be dropped.
     pub(super) fn take_mark(&mut self, stats: &mut Stats) -> Option<Taken> {
-        let progress = self.progress.as_mut();
-        let progress = progress.filter(|_| self.subscribed.wants_terms())?;
+        let progress = self
+            .progress
+            .as_mut()
+            .filter(|_| self.subscribed.wants_terms())?;
         let segment = system::term(progress.take_term(self.queue.first())?);
         stats.matched_messages += 1;
         self.count_taken(&segment, stats);

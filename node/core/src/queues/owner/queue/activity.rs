@@ -53,9 +53,10 @@ impl Activity {
 
     /// For how long the queue has had no worker.
     pub(in crate::queues::owner) fn unattended_for(&self, now: Awake) -> Time {
-        match self.is_attended {
-            true => Time::ZERO,
-            false => now.since(self.attended_at),
+        if self.is_attended {
+            Time::ZERO
+        } else {
+            now.since(self.attended_at)
         }
     }
 
@@ -66,9 +67,10 @@ impl Activity {
     }
 
     pub(super) fn note_worker(&mut self, acks: bool) {
-        let seen = match acks {
-            true => SeenWorkers::Acking,
-            false => SeenWorkers::Silent,
+        let seen = if acks {
+            SeenWorkers::Acking
+        } else {
+            SeenWorkers::Silent
         };
         self.workers = self.workers.max(seen);
     }

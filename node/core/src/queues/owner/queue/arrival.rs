@@ -84,11 +84,15 @@ impl Arrival {
     /// so if `owner` has just handed off a piece, or a group's message has just arrived, and
     /// `owner` has not stated since that their rings are equal.
     pub(super) fn may_be_behind(&self, owner: Instance, now: Time) -> bool {
-        let pieces = self.unacked.iter();
-        let pieces = pieces.filter(|it| it.from == owner && !it.has_same_ring);
+        let pieces = self
+            .unacked
+            .iter()
+            .filter(|it| it.from == owner && !it.has_same_ring);
         let early_at = self.early_at.filter(|_| !self.has_same_ring);
-        let mut arrivals = pieces.map(|it| it.at).chain(early_at);
-        arrivals.any(|at| now < at + HANDOFF_RETURN_DELAY)
+        pieces
+            .map(|it| it.at)
+            .chain(early_at)
+            .any(|at| now < at + HANDOFF_RETURN_DELAY)
     }
 
     pub(super) fn note_same_ring(&mut self, node: Instance) {

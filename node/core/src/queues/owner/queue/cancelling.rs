@@ -54,8 +54,10 @@ impl OwnedQueue {
         // If the queue lacks task `id`, cancel a task with the same idempotency key instead. Two
         // owners may each have made a task of the same push, and a merge keeps only one of these
         // tasks.
-        let twins = copy.keys_of([id].into_iter());
-        let twins = twins.flat_map(|key| copy.deduplication.tasks(key)).copied();
+        let twins = copy
+            .keys_of([id].into_iter())
+            .flat_map(|key| copy.deduplication.tasks(key))
+            .copied();
         let mut candidates = [id].into_iter().chain(twins);
         let found = candidates.find_map(|it| Some((it, copy.store.get(it)?)));
         drop(candidates);
@@ -187,8 +189,9 @@ fn is_untouched(task: &Task, notes: TaskNotes, now: Time) -> bool {
 /// The answer to cancelling a task that is already finished. If the task was cancelled lately, this
 /// repeats the answer given then. Otherwise, it is `Finished`.
 fn remembered(copy: &QueueCopy, id: TaskId) -> Verdict {
-    let mut answers = [Verdict::Removed, Verdict::Cancelled].into_iter();
-    let found = answers.find(|it| copy.deduplication.is_recent(key_of(id, *it)));
+    let found = [Verdict::Removed, Verdict::Cancelled]
+        .into_iter()
+        .find(|it| copy.deduplication.is_recent(key_of(id, *it)));
     found.unwrap_or(Verdict::Finished)
 }
 

@@ -34,9 +34,9 @@ pub(super) struct Chores {
 impl Chores {
     /// Schedules all tasks that are now in `store` to be marked as redelivered.
     pub(super) fn mark_all(&mut self, store: &Store) {
-        store
-            .highest()
-            .for_each(|id| self.mark(IdRange::up_to(0, id)));
+        for id in store.highest() {
+            self.mark(IdRange::up_to(0, id));
+        }
     }
 
     pub(super) fn mark(&mut self, range: IdRange) {
@@ -123,7 +123,9 @@ impl Chores {
         {
             let (tasks, rest) = split(store, range, &mut left);
             context.steps.spend(tasks.len() / MARKS_PER_TASK);
-            tasks.into_iter().for_each(|id| store.mark(id));
+            for id in tasks {
+                store.mark(id);
+            }
             self.unmarked.extend(rest.map(|it| (origin, it)));
         }
     }
@@ -155,9 +157,9 @@ impl Chores {
             };
             let (tasks, rest) = split(copy.store(), range, &mut left);
             context.steps.spend(tasks.len());
-            tasks
-                .into_iter()
-                .for_each(|id| copy.move_behind_previous(id));
+            for id in tasks {
+                copy.move_behind_previous(id);
+            }
             self.misplaced.extend(rest.map(|it| (origin, it.first)));
             if rest.is_none() {
                 self.overtaking.remove(&origin);
@@ -170,7 +172,7 @@ impl Chores {
 /// their number. Also returns the rest of the range, if it has more tasks.
 fn split(store: &Store, range: IdRange, left: &mut usize) -> (Vec<TaskId>, Option<IdRange>) {
     let mut all = store.within(range);
-    let tasks = Vec::from_iter(all.by_ref().take(*left));
+    let tasks: Vec<_> = all.by_ref().take(*left).collect();
     *left -= tasks.len();
     (
         tasks,

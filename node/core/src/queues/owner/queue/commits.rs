@@ -122,17 +122,19 @@ impl Commits {
     /// waits for this owner's ack.
     pub(super) fn held_by(&self, node: Instance) -> usize {
         let released = self.origins.get(&node).map_or(0, |it| it.released);
-        let pushed = self.unacked.iter().map(|it| it.pushed);
-        pushed
+        self.unacked
+            .iter()
+            .map(|it| it.pushed)
             .filter(|it| it.origin == node.0 && it.number > released)
             .count()
     }
 
     /// The pushers' nodes that have uncommitted tasks in this queue.
     pub(super) fn waiting(&self) -> impl Iterator<Item = Instance> {
-        let origins = self.origins.iter();
-        let waiting = origins.filter(|(_, it)| it.committed < it.received || it.deferred.is_some());
-        waiting.map(|(node, _)| *node)
+        self.origins
+            .iter()
+            .filter(|(_, it)| it.committed < it.received || it.deferred.is_some())
+            .map(|(node, _)| *node)
     }
 
     /// Makes the pending acks for all pushed tasks wait until the queue's new replica has the
@@ -171,16 +173,15 @@ impl Commits {
     /// The ranges of tasks whose acks may not have reached their pushers' nodes, because those
     /// nodes are cut off from this one. Such a node may send the tasks to another owner, too.
     pub(super) fn unconfirmed(&self, context: &Context) -> impl Iterator<Item = IdRange> {
-        let origins = self
-            .origins
+        self.origins
             .iter()
-            .filter(|(_, it)| it.confirmed < it.received);
-        let cut_off = origins.filter(|(node, _)| context.mesh.is_cut_off_from(**node));
-        cut_off.map(|(node, progress)| IdRange {
-            origin: node.0,
-            first: progress.confirmed + 1,
-            last: u64::MAX,
-        })
+            .filter(|(_, it)| it.confirmed < it.received)
+            .filter(|(node, _)| context.mesh.is_cut_off_from(**node))
+            .map(|(node, progress)| IdRange {
+                origin: node.0,
+                first: progress.confirmed + 1,
+                last: u64::MAX,
+            })
     }
 
     /// Adds the tasks that a node has pushed to the queue, except those that it already has or has
@@ -241,8 +242,7 @@ impl Commits {
                 piece.message_ids.push(MessageId::new(key, id));
             }
 
-            let delay = acked.map(|it| it.held_ms());
-            let delay = delay.filter(|ms| *ms > 0);
+            let delay = acked.map(|it| it.held_ms()).filter(|ms| *ms > 0);
             piece.notes.extend(delay.map(|ms| (id, Note::Delay(ms))));
             piece.ages.extend(age.map(|ms| (id, ms)));
 

@@ -69,8 +69,11 @@ impl Consumers {
 
     /// All workers, including those that accept no more tasks.
     pub(super) fn ids(&self) -> impl Iterator<Item = WorkerId> {
-        let pool = self.pool.iter().map(|(worker_id, _)| worker_id);
-        pool.chain(self.leaving.keys()).copied()
+        self.pool
+            .iter()
+            .map(|(worker_id, _)| worker_id)
+            .chain(self.leaving.keys())
+            .copied()
     }
 
     pub(super) fn has(&self, worker_id: &WorkerId, id: TaskId) -> bool {
@@ -199,8 +202,12 @@ impl Consumers {
     pub(super) fn remove_lost(&mut self, context: &Context) -> Vec<Lost> {
         let is_gone = |(node, _): &WorkerId| !context.mesh.is_live(*node);
         let leaving: Vec<WorkerId> = self.leaving.keys().copied().filter(is_gone).collect();
-        let workers = self.pool.iter().map(|(worker_id, _)| *worker_id);
-        let workers: Vec<WorkerId> = workers.filter(is_gone).collect();
+        let workers: Vec<WorkerId> = self
+            .pool
+            .iter()
+            .map(|(worker_id, _)| *worker_id)
+            .filter(is_gone)
+            .collect();
         let mut lost = Vec::new();
         for worker_id in leaving {
             let leaving = self.leaving.remove(&worker_id).unwrap_or_default();
@@ -261,7 +268,9 @@ impl Consumers {
             Some(None) => self
                 .pool
                 .change(&worker_id, |it| it.give(id, DeliverySeq::ZERO, load)),
-            None => drop(self.leaving.entry(worker_id).or_default().tasks.insert(id)),
+            None => {
+                self.leaving.entry(worker_id).or_default().tasks.insert(id);
+            }
         }
     }
 

@@ -18,9 +18,10 @@ const SHORT_REASON_BYTES: usize = 128;
 /// The error text to store with a new dead letter: `whole`, or only its start if the queue has more
 /// dead letters than its limit for them.
 pub(super) fn reason(context: &Context, store: &Store, whole: &Bytes) -> Bytes {
-    match store.dead() > context.limits.dead_tasks {
-        true => whole.slice(..whole.len().min(SHORT_REASON_BYTES)),
-        false => whole.clone(),
+    if store.dead() > context.limits.dead_tasks {
+        whole.slice(..whole.len().min(SHORT_REASON_BYTES))
+    } else {
+        whole.clone()
     }
 }
 
@@ -48,11 +49,14 @@ pub(super) fn displaced(
     );
 
     let mut bytes = bytes.min(open.bytes - before.bytes);
-    let for_bytes = store.dead_tasks().take_while(|(_, task)| {
-        let left = bytes.saturating_sub(task.cost());
-        std::mem::replace(&mut bytes, left) > 0
-    });
-    for_bytes.count().max(tasks.min(open.items - before.items))
+    store
+        .dead_tasks()
+        .take_while(|(_, task)| {
+            let left = bytes.saturating_sub(task.cost());
+            std::mem::replace(&mut bytes, left) > 0
+        })
+        .count()
+        .max(tasks.min(open.items - before.items))
 }
 
 /// Removes the `count` oldest dead letters, and records their ids as finished. Without these ids, a
@@ -66,7 +70,7 @@ pub(super) fn evict(context: &mut Context, copy: &mut ReplicatedCopy, count: usi
 
 /// Drops all dead letters from this copy.
 pub(super) fn clear(context: &mut Context, copy: &mut ReplicatedCopy) {
-    let all = Vec::from_iter(copy.store().dead_tasks().map(|it| it.0));
+    let all: Vec<_> = copy.store().dead_tasks().map(|it| it.0).collect();
     context.note_drop(copy.name(), DropReason::NoRoom, all.len());
     copy.forget(context, &all);
 }

@@ -107,8 +107,10 @@ fn send(
     for tasks in batches(tasks, |task| task.body.len()) {
         let last = tasks.last().map(|task| task.id);
         let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
-        let first = tasks.first().filter(|_| worker.is_some_and(|it| it.silent));
-        let first = first.and_then(|it| copy.store().get(it.id));
+        let first = tasks
+            .first()
+            .filter(|_| worker.is_some_and(|it| it.silent))
+            .and_then(|it| copy.store().get(it.id));
         let age_ms = first.map(|it| it.age(context.now).as_millis() as u64);
         let message = Message::Give {
             queue: copy.name().clone(),

@@ -39,9 +39,10 @@ impl OwnedQueue {
 
     fn arrival_wait(&self, context: &Context) -> Option<Wait> {
         let (from, change) = self.arrival.first_unacked()?;
-        let what = match context.owns(self.name()) {
-            true => self.lacking_copy(context, change),
-            false => Some("a ring in which this node owns the queue".into()),
+        let what = if context.owns(self.name()) {
+            self.lacking_copy(context, change)
+        } else {
+            Some("a ring in which this node owns the queue".into())
         };
         let what = what.unwrap_or_else(|| "a node that can take a replica".into());
 

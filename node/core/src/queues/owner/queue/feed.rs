@@ -202,11 +202,14 @@ impl Feeds {
 
     /// Whether the next piece of the backfill would take room on a nearly full disk.
     fn would_fill_disk(&self, context: &Context, store: &Store) -> bool {
-        let feed = self.current.as_ref();
-        let feed = feed.filter(|it| context.mesh.is_disk_short(it.to));
+        let feed = self
+            .current
+            .as_ref()
+            .filter(|it| context.mesh.is_disk_short(it.to));
         let reader = feed.and_then(|it| it.backfill.as_ref()?.reader.as_ref());
-        let mut both = feed.zip(reader).into_iter();
-        both.any(|(feed, reader)| reader.brings_new(reader.ahead(store).next(), &feed.held))
+        feed.zip(reader)
+            .into_iter()
+            .any(|(feed, reader)| reader.brings_new(reader.ahead(store).next(), &feed.held))
     }
 
     /// Tells the replica that the backfill has ended, so that it now has the whole queue.
@@ -300,7 +303,9 @@ impl Feed {
     /// not send their bodies again.
     fn note_sent(&mut self, piece: &Piece) {
         if self.backfill.is_some() {
-            piece.tasks.iter().for_each(|it| self.held.add(it));
+            for task in &piece.tasks {
+                self.held.add(task);
+            }
         }
     }
 }

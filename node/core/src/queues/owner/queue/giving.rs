@@ -29,7 +29,8 @@ impl OwnedQueue {
         }
         let copy = &mut self.copy;
         let outage = self.redelivery.outage();
-        (self.consumers).give(context, copy, outage, &self.chores, &mut self.counts, most)
+        self.consumers
+            .give(context, copy, outage, &self.chores, &mut self.counts, most)
     }
 
     fn has_deliveries(&self, context: &mut Context) -> bool {

@@ -38,13 +38,18 @@ impl Sweep {
 
         let now = context.now;
         let is_old = |it: &(TaskId, &Task)| is_waiting(it.1.state()) && it.1.age(now) >= max;
-        let front = copy.store().fresh().take_while(is_old).take(BATCH_IDS);
-        let front = Vec::from_iter(front.map(|it| it.0));
+        let front: Vec<_> = copy
+            .store()
+            .fresh()
+            .take_while(is_old)
+            .take(BATCH_IDS)
+            .map(|it| it.0)
+            .collect();
         self.is_behind = front.len() == BATCH_IDS;
         drop_tasks(context, copy, front);
 
         if now >= self.due_at {
-            let part = Vec::from_iter(copy.store().after(self.after).take(SWEPT_TASKS));
+            let part: Vec<_> = copy.store().after(self.after).take(SWEPT_TASKS).collect();
             self.after = part
                 .get(SWEPT_TASKS - 1)
                 .map_or(Order::START, |it| it.1.order);

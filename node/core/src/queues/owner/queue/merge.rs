@@ -64,11 +64,15 @@ pub(super) fn merge_piece(
         arrived.push(task);
     }
 
-    let reasons = piece.notes.iter().filter(|(id, note)| {
-        matches!(note, Note::Reason(_))
-            && copy.store().state(*id).is_some_and(|it| it != State::Dead)
-    });
-    let reasons = Vec::from_iter(reasons.cloned());
+    let reasons: Vec<_> = piece
+        .notes
+        .iter()
+        .filter(|(id, note)| {
+            matches!(note, Note::Reason(_))
+                && copy.store().state(*id).is_some_and(|it| it != State::Dead)
+        })
+        .cloned()
+        .collect();
     // For tasks that this copy already has, drop the piece's notes (per-task metadata), because the
     // local notes win. Keep only what this copy has missed: newer delays, higher redelivery marks,
     // and the notes of tasks whose local state was reset above.
@@ -122,7 +126,7 @@ fn take_over_all(
 /// Appends tasks from a backup to the end of the queue. `piece` contains tasks that the queue
 /// lacks.
 pub(super) fn append(context: &mut Context, copy: &mut ReplicatedCopy, piece: Piece) {
-    let tasks = Vec::from_iter(piece.tasks.iter().map(|it| it.task.id));
+    let tasks: Vec<_> = piece.tasks.iter().map(|it| it.task.id).collect();
     copy.change(context, Change::Merge(piece));
     for id in tasks {
         if copy.store().state(id) == Some(State::Uncommitted) {
@@ -219,21 +223,29 @@ fn due_too_early(
     retries: &HashMap<TaskId, u8>,
     now: Time,
 ) -> BTreeSet<TaskId> {
-    let longer = piece.notes.iter().filter(|(id, note)| {
-        let own = copy.store.notes().of(*id);
-        let left = own.due_at.unwrap_or(now).saturating_sub(now);
-        matches!(note, Note::Delay(ms) if Time::from_millis(*ms) > left + DELAY_TOLERANCE)
-            && retries.get(id).copied().unwrap_or(0) == own.retries
-    });
-    let longer = BTreeSet::from_iter(longer.map(|it| it.0));
-    let tasks = piece.tasks.iter().map(|it| &it.task);
-    let early = tasks.filter(|theirs| {
-        longer.contains(&theirs.id)
-            && copy.store.get(theirs.id).is_some_and(|task| {
-                is_waiting(task.state()) && theirs.attempt.failures() == task.attempt.failures()
-            })
-    });
-    early.map(|it| it.id).collect()
+    let longer: BTreeSet<_> = piece
+        .notes
+        .iter()
+        .filter(|(id, note)| {
+            let own = copy.store.notes().of(*id);
+            let left = own.due_at.unwrap_or(now).saturating_sub(now);
+            matches!(note, Note::Delay(ms) if Time::from_millis(*ms) > left + DELAY_TOLERANCE)
+                && retries.get(id).copied().unwrap_or(0) == own.retries
+        })
+        .map(|it| it.0)
+        .collect();
+    piece
+        .tasks
+        .iter()
+        .map(|it| &it.task)
+        .filter(|theirs| {
+            longer.contains(&theirs.id)
+                && copy.store.get(theirs.id).is_some_and(|task| {
+                    is_waiting(task.state()) && theirs.attempt.failures() == task.attempt.failures()
+                })
+        })
+        .map(|it| it.id)
+        .collect()
 }
 
 /// Merges a task's state and failure count from another copy (`theirs`) into the owner's copy.
@@ -347,10 +359,10 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
             continue;
         }
 
-        let here = all
+        let mut here: Vec<(TaskId, &Task)> = all
             .iter()
-            .filter_map(|id| Some((*id, content.store.get(*id)?)));
-        let mut here: Vec<(TaskId, &Task)> = here.collect();
+            .filter_map(|id| Some((*id, content.store.get(*id)?)))
+            .collect();
         if all.iter().any(|id| content.finished.contains(*id)) {
             done.extend(here.iter().map(|(id, _)| *id));
         } else if here.len() > 1 {
@@ -386,21 +398,27 @@ fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
 }
 
 fn retries_of(piece: &Piece) -> HashMap<TaskId, u8> {
-    let retries = piece.notes.iter().filter_map(|(id, note)| match note {
-        Note::Retries(count) => Some((*id, *count)),
-        _ => None,
-    });
-    retries.collect()
+    piece
+        .notes
+        .iter()
+        .filter_map(|(id, note)| match note {
+            Note::Retries(count) => Some((*id, *count)),
+            _ => None,
+        })
+        .collect()
 }
 
 /// Maps each task in `piece` on which a worker reports progress to the redelivery mark (the attempt
 /// number) that the worker names in its reports.
 fn marks_of(piece: &Piece) -> HashMap<TaskId, u8> {
-    let marks = piece.notes.iter().filter_map(|(id, note)| match note {
-        Note::Progress(mark) => Some((*id, (*mark)?)),
-        _ => None,
-    });
-    marks.collect()
+    piece
+        .notes
+        .iter()
+        .filter_map(|(id, note)| match note {
+            Note::Progress(mark) => Some((*id, (*mark)?)),
+            _ => None,
+        })
+        .collect()
 }
 
 /// Finds the worker that has each of these `tasks`, which a former owner has delivered. Workers
@@ -409,8 +427,10 @@ fn marks_of(piece: &Piece) -> HashMap<TaskId, u8> {
 fn holders(workers: &WorkerPool, copy: &QueueCopy, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
     let mut holders = HashMap::new();
     for (worker_id, worker) in workers.iter().filter(|(_, it)| it.busy() > 0) {
-        let ids = tasks.iter().map(|it| it.id);
-        let held = ids.filter(|id| worker.holds(*id, copy.store.notes().of(*id).progress));
+        let held = tasks
+            .iter()
+            .map(|it| it.id)
+            .filter(|id| worker.holds(*id, copy.store.notes().of(*id).progress));
         holders.extend(held.map(|id| (id, *worker_id)));
     }
     holders

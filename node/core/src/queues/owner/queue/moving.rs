@@ -93,7 +93,9 @@ impl OwnedQueue {
     /// bodies of the piece's tasks. Replication then does not send these bodies back to it.
     pub(in crate::queues::owner) fn note_sender(&mut self, from: Instance, piece: &Piece) {
         if let Some(held) = self.copy.held_by(from) {
-            piece.tasks.iter().for_each(|it| held.add(it));
+            for task in &piece.tasks {
+                held.add(task);
+            }
         }
     }
 

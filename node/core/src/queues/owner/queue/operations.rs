@@ -94,9 +94,10 @@ impl OwnedQueue {
         context: &mut Context,
         operation: Operation,
     ) -> Operated {
-        let Selection { ids, has_more } = match self.handoff.knows_unsent() {
-            true => select_removed(self.handoff.unsent(self.store()), operation),
-            false => Selection::default(),
+        let Selection { ids, has_more } = if self.handoff.knows_unsent() {
+            select_removed(self.handoff.unsent(self.store()), operation)
+        } else {
+            Selection::default()
         };
         let tasks = ids.len();
         self.remove(context, ids);
@@ -236,7 +237,7 @@ pub(in crate::queues::owner) fn running(
         })
     };
 
-    let mut tasks = Vec::from_iter(store.in_flight().filter_map(describe));
+    let mut tasks: Vec<_> = store.in_flight().filter_map(describe).collect();
     tasks.sort_unstable_by_key(|it| (Reverse(it.age), it.id));
     tasks.truncate(max);
     tasks

@@ -380,9 +380,10 @@ fn initial_failures(copy: &ReplicatedCopy, id: TaskId) -> u8 {
 /// normally 0, because such failures are not counted. With `is_doubted`, the tasks are probably at
 /// fault after all, so the task's first failure is counted.
 fn min_failures(copy: &ReplicatedCopy, id: TaskId, is_doubted: bool) -> u8 {
-    match is_doubted {
-        true => initial_failures(copy, id) + 1,
-        false => 0,
+    if is_doubted {
+        initial_failures(copy, id) + 1
+    } else {
+        0
     }
 }
 

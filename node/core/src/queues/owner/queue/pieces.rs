@@ -47,8 +47,9 @@ impl Pieces {
         &'a self,
         store: &'a Store,
     ) -> impl Iterator<Item = (TaskId, &'a Task)> {
-        let postponed = self.postponed[self.next.unwrap_or(0)..].iter();
-        let postponed = postponed.filter_map(|id| Some((*id, store.get(*id)?)));
+        let postponed = self.postponed[self.next.unwrap_or(0)..]
+            .iter()
+            .filter_map(|id| Some((*id, store.get(*id)?)));
         self.reader.ahead(store).chain(postponed)
     }
 

@@ -173,7 +173,10 @@ impl Redelivery {
         let is_unseen = failure.why == FailureKind::Unseen;
         let is_given_back = failure.why.is_reported();
         let worker = consumers.pool().get(&worker_id).filter(|_| is_given_back);
-        let marks = Vec::from_iter(tasks.iter().map(|id| worker.and_then(|it| it.mark(*id))));
+        let marks: Vec<_> = tasks
+            .iter()
+            .map(|id| worker.and_then(|it| it.mark(*id)))
+            .collect();
         consumers.take_from(&worker_id, &tasks);
 
         if is_unseen && report.from == worker_id.0 {
@@ -321,9 +324,10 @@ impl Redelivery {
                 None => !context.mesh.may_hide_clients(),
             };
 
-            let why = match is_stuck {
-                true => FailureKind::Stuck,
-                false => FailureKind::Unlucky,
+            let why = if is_stuck {
+                FailureKind::Stuck
+            } else {
+                FailureKind::Unlucky
             };
             if let Some(by) = by {
                 consumers.note_late(&by, id);
@@ -417,9 +421,10 @@ impl Redelivery {
             _ => (attempt.failures(), false),
         };
 
-        let attempt = match failed > attempt.failures() {
-            true => attempt.with_failures(failed),
-            false => Attempts::new(failed).flagged(),
+        let attempt = if failed > attempt.failures() {
+            attempt.with_failures(failed)
+        } else {
+            Attempts::new(failed).flagged()
         };
         let rule = context.rule(copy.name()).jobs;
         let waits = !dead && (!is_excused || matches!(why, Deferred(_)));

@@ -111,11 +111,12 @@ impl ReplicatedCopy {
     /// normally derives the range from the task, but during a backfill it may not have the task
     /// yet.
     fn send_ranges(&mut self, context: &mut Context, tasks: &[TaskId]) {
-        let firsts = tasks
+        let ids: Vec<_> = tasks
             .iter()
-            .filter_map(|id| Some((self.store().get(*id)?.first(), *id)));
-        let wide = firsts.filter(|(first, id)| *first < id.number);
-        let ids = Vec::from_iter(wide.map(|(first, id)| FinishedIds::of_task(first, id)));
+            .filter_map(|id| Some((self.store().get(*id)?.first(), *id)))
+            .filter(|(first, id)| *first < id.number)
+            .map(|(first, id)| FinishedIds::of_task(first, id))
+            .collect();
         if !ids.is_empty() {
             self.feeds
                 .send(context, &self.name, Change::Merge(Piece::of_finished(ids)));
@@ -154,7 +155,7 @@ impl ReplicatedCopy {
                 .backfill_mut()
                 .into_iter()
                 .for_each(|it| it.add(added));
-            let new = BTreeSet::from_iter(piece.ids().filter(|_| !piece.notes.is_empty()));
+            let new: BTreeSet<_> = piece.ids().filter(|_| !piece.notes.is_empty()).collect();
             piece.notes.retain(|(id, _)| !new.contains(id));
             if piece.notes.is_empty() {
                 return;
@@ -186,9 +187,11 @@ impl ReplicatedCopy {
             copy.keys_of([id].into_iter())
                 .flat_map(|it| copy.deduplication.tasks(it))
         };
-        let tasks = tasks.flat_map(|id| twins(id).copied().filter(move |it| *it != id).chain([id]));
-        let tasks = tasks.filter_map(|id| Some((id, copy.store.get(id)?)));
-        let tasks = Vec::from_iter(tasks.filter(|it| backfill.lacks(it.1)));
+        let tasks: Vec<_> = tasks
+            .flat_map(|id| twins(id).copied().filter(move |it| *it != id).chain([id]))
+            .filter_map(|id| Some((id, copy.store.get(id)?)))
+            .filter(|it| backfill.lacks(it.1))
+            .collect();
         let bytes = tasks.iter().map(|it| it.1.cost()).sum();
         backfill.note_early(Amount {
             items: tasks.len(),
@@ -274,7 +277,10 @@ impl ReplicatedCopy {
         }
         let tasks = self.with_duplicates(tasks);
         let first = |id: &TaskId| self.store().get(*id).map_or(id.number, |it| it.first());
-        let ids = Vec::from_iter(tasks.iter().map(|id| FinishedIds::of_task(first(id), *id)));
+        let ids: Vec<_> = tasks
+            .iter()
+            .map(|id| FinishedIds::of_task(first(id), *id))
+            .collect();
         self.finish(context, tasks);
         self.last_command = self.feeds.last_change();
         context.tell_all(&self.name, &ids, self.last_command);

@@ -92,9 +92,11 @@ impl<'a> Retry<'a> {
     /// Stops deliveries to one worker until it is idle, so that a task suspected of crashing
     /// workers can run alone. With a backlog, no worker would become idle by itself.
     pub(super) fn drain_one(&self, workers: &mut WorkerPool) {
-        let allowed = workers.iter().filter(|(id, it)| self.allows(id, it));
-        let on_time = allowed.filter(|(_, it)| !it.is_late());
-        let best = on_time.min_by_key(|(_, it)| (!it.is_for_suspects(), it.busy()));
+        let best = workers
+            .iter()
+            .filter(|(id, it)| self.allows(id, it))
+            .filter(|(_, it)| !it.is_late())
+            .min_by_key(|(_, it)| (!it.is_for_suspects(), it.busy()));
         if let Some(worker_id) = best.map(|it| *it.0) {
             workers.drain(&worker_id);
         }

@@ -19,9 +19,10 @@ impl OwnedQueue {
     /// The number of ready tasks that wait because the queue has no worker. It is 0 while the queue
     /// is paused or being handed off.
     fn unattended(&self) -> usize {
-        match self.workers().is_empty() && !self.is_paused() && self.handoff.is_staying() {
-            true => self.store().ready(),
-            false => 0,
+        if self.workers().is_empty() && !self.is_paused() && self.handoff.is_staying() {
+            self.store().ready()
+        } else {
+            0
         }
     }
 
@@ -74,10 +75,14 @@ impl OwnedQueue {
     /// on the whole node.
     pub(in crate::queues::owner) fn stats(&self, context: &Context) -> QueueStats {
         let holders = self.feeds().replica().into_iter().chain([context.me]);
-        let workers = self.workers().iter();
-        let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
-        let all = self.workers().iter();
-        let broken = all.filter(|(_, it)| it.record.is_reported(context.now));
+        let workers = self
+            .workers()
+            .iter()
+            .map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
+        let broken = self
+            .workers()
+            .iter()
+            .filter(|(_, it)| it.record.is_reported(context.now));
         let rule = context.rule(self.name());
         let failing = self.redelivery.failing();
         QueueStats {

@@ -95,9 +95,12 @@ impl OwnedQueue {
                 .get(worker)
                 .is_some_and(|it| is_stuck(*worker, it)),
         };
-        let jobs = self.oldest_jobs.0.iter();
-        let jobs = jobs.filter(|(worker, (id, _))| is_running(worker, *id));
-        let (worker, (id, since)) = jobs.min_by_key(|(_, (_, since))| *since)?;
+        let (worker, (id, since)) = self
+            .oldest_jobs
+            .0
+            .iter()
+            .filter(|(worker, (id, _))| is_running(worker, *id))
+            .min_by_key(|(_, (_, since))| *since)?;
 
         let rule = context.rule(self.name());
         let age = context.awake_time().since(*since);
@@ -116,18 +119,22 @@ impl OwnedQueue {
 
     fn tasks_that_may_fail(&self) -> impl Iterator<Item = (TaskId, &Task)> {
         let store = self.store();
-        let in_flight = store.in_flight().take(MAX_SEARCHED);
-        let in_flight = in_flight.filter_map(|id| Some((id, store.get(id)?)));
+        let in_flight = store
+            .in_flight()
+            .take(MAX_SEARCHED)
+            .filter_map(|id| Some((id, store.get(id)?)));
         store.postponed().take(MAX_SEARCHED).chain(in_flight)
     }
 
     /// The task that has been failing for the longest time.
     pub(in crate::queues::owner) fn failing_task(&self, context: &Context) -> Option<FailingTask> {
-        let failing = self.tasks_that_may_fail().filter_map(|(id, task)| {
-            let is_failing = task.attempt.failures() >= MIN_FAILURES;
-            Some((first_failure(task).filter(|_| is_failing)?, id, task))
-        });
-        let (since, id, task) = failing.min_by_key(|it| it.0)?;
+        let (since, id, task) = self
+            .tasks_that_may_fail()
+            .filter_map(|(id, task)| {
+                let is_failing = task.attempt.failures() >= MIN_FAILURES;
+                Some((first_failure(task).filter(|_| is_failing)?, id, task))
+            })
+            .min_by_key(|it| it.0)?;
         let age = context.now.saturating_sub(since);
         Some(FailingTask {
             id,

@@ -210,7 +210,9 @@ impl Transfer {
 
         // Mark the sent tasks as redelivered in this node's copy. The next owner may deliver them
         // from now on, so a delivery from here after an aborted hand-off could be a duplicate.
-        read.piece.ids().for_each(|id| copy.states().mark(id));
+        for id in read.piece.ids() {
+            copy.states().mark(id);
+        }
         self.has_sent_task |= !read.piece.tasks.is_empty();
         self.repeats = self.repeats.saturating_sub(1);
         self.held.omit(&mut read.piece);

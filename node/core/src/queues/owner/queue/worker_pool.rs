@@ -232,8 +232,10 @@ impl WorkerPool {
 
     /// The workers that are clients of a node.
     pub(in crate::queues::owner) fn of_node(&self, node: Instance) -> Vec<WorkerId> {
-        let workers = self.workers.range((node, ClientId(0))..);
-        let worker_ids = workers.map(|(worker_id, _)| *worker_id);
+        let worker_ids = self
+            .workers
+            .range((node, ClientId(0))..)
+            .map(|(worker_id, _)| *worker_id);
         worker_ids.take_while(|(of, _)| *of == node).collect()
     }
 
@@ -343,8 +345,10 @@ impl WorkerPool {
             let tried = task.tried.as_ref();
             if let Some(tried) = tried.filter(|_| !task.tried_by().contains(by)) {
                 for worker_id in task.tried_by() {
-                    let worker = self.workers.get_mut(worker_id).into_iter();
-                    worker.for_each(|it| it.record.note_done_elsewhere(tried.since));
+                    self.workers
+                        .get_mut(worker_id)
+                        .into_iter()
+                        .for_each(|it| it.record.note_done_elsewhere(tried.since));
                 }
             }
         }
@@ -370,13 +374,15 @@ impl WorkerPool {
     /// Discards the evidence that single workers are broken. Called after an outage, in which the
     /// workers have failed their tasks for a common cause.
     pub(super) fn excuse_all(&mut self, now: Time) {
-        let workers = self.workers.values_mut();
-        workers.for_each(|it| it.record.excuse(now));
+        for worker in self.workers.values_mut() {
+            worker.record.excuse(now);
+        }
     }
 
     fn healthy(&self, since: Time) -> impl Iterator<Item = &Worker> {
-        let workers = self.workers.values();
-        workers.filter(move |it| !it.is_late && it.record.is_trusted(since))
+        self.workers
+            .values()
+            .filter(move |it| !it.is_late && it.record.is_trusted(since))
     }
 }
 

@@ -89,8 +89,9 @@ impl Backlog {
 
     /// The tasks that the worker need not ack, and that are not yet fully written to its socket.
     pub(super) fn unwritten(&self, silent: &Silent) -> HashSet<TaskId> {
-        let waiting = self.waiting.iter().filter(|it| it.is_plain);
-        waiting
+        self.waiting
+            .iter()
+            .filter(|it| it.is_plain)
             .map(|it| it.task.id)
             .chain(silent.unwritten())
             .collect()

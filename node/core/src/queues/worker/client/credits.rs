@@ -88,8 +88,12 @@ impl Credits {
         queue: &Bytes,
         owner: Instance,
     ) -> DeliverySeq {
-        let mut last_seqs = self.last_seqs.get(queue).into_iter().flatten();
-        let last = last_seqs.find(|(of, _)| *of == owner);
+        let last = self
+            .last_seqs
+            .get(queue)
+            .into_iter()
+            .flatten()
+            .find(|(of, _)| *of == owner);
         last.map_or(DeliverySeq::ZERO, |(_, seq)| *seq)
     }
 

@@ -103,8 +103,7 @@ impl Isolation {
         let held_at = tasks.get(&next.id).map_or(now, |it| it.given_at);
         let is_alone = next.standing == Standing::Alone;
         let own = is_alone.then(|| FIRST_ISOLATION_WAIT * (1 << next.attempt.mark().min(20)));
-        let wait = own.max(self.suspect.map(|it| it.1));
-        let wait = wait.unwrap_or_default();
+        let wait = own.max(self.suspect.map(|it| it.1)).unwrap_or_default();
         let mut others = tasks.iter().filter(|(id, _)| **id != next.id);
         let has_suspect = self.suspect.is_some();
         if now < held_at + wait && (has_suspect || others.any(|it| is_running(it.1, wait))) {
@@ -177,9 +176,12 @@ impl Isolation {
     /// other tasks have been held back too long for it.
     fn long_wait(&self, tasks: &Tasks, now: Time) -> Option<(TaskId, Bytes)> {
         let cause = self.cause()?;
-        let mut held = self.held.iter().map(|(task, _)| task.id);
-        let first = held.find(|id| *id != cause);
-        let first = first.and_then(|id| tasks.get(&id));
+        let first = self
+            .held
+            .iter()
+            .map(|(task, _)| task.id)
+            .find(|id| *id != cause)
+            .and_then(|id| tasks.get(&id));
         let is_long = first.is_some_and(|it| now > it.given_at + MAX_ISOLATION_HOLD);
         let queue = &tasks.get(&cause)?.queue;
         (is_long || self.only.as_ref() == Some(queue)).then(|| (cause, queue.clone()))

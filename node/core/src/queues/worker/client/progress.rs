@@ -59,8 +59,10 @@ impl Progress {
         credits: &Credits,
     ) {
         let queues = self.restart(tasks, context.now);
-        let all = credits.queues().chain(queues.keys());
-        let intervals = all.map(|queue| context.rule(queue).time / PER_TASK_TIME);
+        let intervals = credits
+            .queues()
+            .chain(queues.keys())
+            .map(|queue| context.rule(queue).time / PER_TASK_TIME);
         self.next_at = context.now + intervals.fold(MAX_PROGRESS_INTERVAL, Time::min);
         for (queue, restarted) in queues {
             send_working(context, client, &queue, restarted);

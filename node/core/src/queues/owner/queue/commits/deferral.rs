@@ -37,9 +37,12 @@ impl Commits {
 
     /// The largest task that waits for room at a pusher's node.
     pub(super) fn next_deferred(&self) -> Option<NextTask> {
-        let all = self.origins.values().filter_map(|it| it.deferred);
-        let waiting = all.filter(|it| it.asked_at.is_none());
-        waiting.map(|it| it.task).max_by_key(|it| it.bytes)
+        self.origins
+            .values()
+            .filter_map(|it| it.deferred)
+            .filter(|it| it.asked_at.is_none())
+            .map(|it| it.task)
+            .max_by_key(|it| it.bytes)
     }
 
     /// Cuts a batch from a pusher's node before the first task that must stay there. Tasks that the
@@ -103,7 +106,9 @@ impl Commits {
         for (node, origin) in &mut self.origins {
             // No resend comes if the node has gone, or another owner has acked its tasks.
             let is_overdue = |at: Time| at + DEFERRED_RESEND_TIMEOUT <= now;
-            (origin.deferred).take_if(|it| it.asked_at.is_some_and(is_overdue));
+            origin
+                .deferred
+                .take_if(|it| it.asked_at.is_some_and(is_overdue));
 
             let waiting = origin.deferred.as_mut().filter(|it| it.asked_at.is_none());
             if let Some(deferred) = waiting
