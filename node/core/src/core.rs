@@ -343,7 +343,7 @@ impl Core {
         let Patterns { queues, values, .. } = &self.base.patterns;
         let is_settled = queues.is_settled() && values.is_settled() && !self.is_restoring();
         let is_merging = self.mesh().coverage() == Coverage::Merging;
-        (is_settled && !is_merging).then(|| queues.owned_tasks() + values.owned_topics())
+        (is_settled && !is_merging).then(|| queues.owner().owned_tasks() + values.owned_topics())
     }
 
     /// Reads the next page of this node's data for a backup. `cursor` is empty for the first page.
@@ -357,7 +357,7 @@ impl Core {
     ) -> Result<BackupPage, FormatError> {
         self.enter(now);
         let mut page = BackupPage::read(self.queues(), self.values(), cursor, wall, now)?;
-        page.rows.groups = cursor.is_empty().then(|| self.router().stored_groups());
+        page.rows.groups = cursor.is_empty().then(|| self.router().groups().stored());
         Ok(page)
     }
 

@@ -1,8 +1,8 @@
 //! Describes what the core decides and what it waits for, as lines for a debug log.
 //!
 //! The core cannot log, so its parts collect these lines, and the driver takes them like outputs.
-//! A line begins with its subject, such as `drain:`. It may name nodes and queues, but never a
-//! body, a topic or a key. A single message causes no line.
+//! A line begins with its subject, such as `drain:`. It may name nodes, queues, and groups with
+//! their prefixes, but never a message's topic, body or key. A single message causes no line.
 
 use std::collections::VecDeque;
 

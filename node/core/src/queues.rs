@@ -127,6 +127,15 @@ impl Queues {
         &mut self.pushes
     }
 
+    /// This node as the owner of queues.
+    pub(crate) fn owner(&self) -> &QueueOwner {
+        &self.owner
+    }
+
+    pub(crate) fn owner_mut(&mut self) -> &mut QueueOwner {
+        &mut self.owner
+    }
+
     /// The workers that are connected to this node.
     pub(crate) fn workers(&self) -> &Workers {
         &self.workers
@@ -377,11 +386,5 @@ impl Queues {
     /// The nodes whose finished ids a queue has awaited for unusually long.
     pub(crate) fn overdue_senders(&self) -> impl Iterator<Item = Instance> {
         self.context.incoming.overdue()
-    }
-
-    /// Whether this node owns a queue that has tasks but no complete replica, so that some tasks
-    /// may exist only here.
-    pub(crate) fn has_only_copies(&self) -> bool {
-        self.owner.has_only_copies()
     }
 }

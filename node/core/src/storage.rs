@@ -319,7 +319,7 @@ impl Disk {
     fn send_status(&mut self, context: &mut Context, patterns: &Patterns, peer: Instance) {
         let mesh = &context.mesh;
         let sessions = &context.sessions;
-        if mesh.knows_disks() || !patterns.queues.keeps_groups(context.now).is_zero() {
+        if mesh.knows_disks() || !patterns.queues.owner().keeps_groups(context.now).is_zero() {
             self.peers
                 .retain(|it, _| mesh.is_live(*it) || sessions.has_member(*it));
             self.peers.entry(peer).or_default().due = Due::News;
@@ -365,7 +365,7 @@ impl Disk {
             is_restoring: self.is_restoring(),
             mesh_ms,
             forgotten_ms,
-            keeps_groups_ms: millis(queues.keeps_groups(context.now)),
+            keeps_groups_ms: millis(queues.owner().keeps_groups(context.now)),
         };
 
         let paused_ms = self.horizon.clock(context.now).paused_ms;
@@ -412,7 +412,7 @@ impl Disk {
         self.horizon.adopt_clock(MeshTime { ms, paused_ms }, now);
 
         let time = Time::from_millis(status.keeps_groups_ms);
-        patterns.queues.keep_groups(time, now);
+        patterns.queues.owner_mut().keep_groups(time, now);
         context.mesh.handle_disk(from, status.has_disk, now);
         context
             .mesh

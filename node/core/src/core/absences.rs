@@ -105,7 +105,7 @@ impl Core {
     /// has never had data.
     pub(super) fn is_newly_used(&self) -> bool {
         self.base.absences.is_unused()
-            && (self.queues().sizes().next().is_some() || self.values().stats().topics > 0)
+            && (self.queues().owner().sizes().next().is_some() || self.values().stats().topics > 0)
     }
 
     /// Renews this node's statement of who has its copies, and judges whether data may be missing.
@@ -126,7 +126,8 @@ impl Core {
             overdue: all.values.overdue(),
         };
         let is_settled = || {
-            let has_only_copies = || all.queues.has_only_copies() || all.values.has_only_copies();
+            let has_only_copies =
+                || all.queues.owner().has_only_copies() || all.values.has_only_copies();
             let is_placed = all.values.has_claimed() && all.queues.is_settled();
             !is_restoring && is_placed && !(mesh.has_successor() && has_only_copies())
         };

@@ -84,15 +84,16 @@ impl Core {
             return;
         }
 
+        // The queues come last, because their many lines are the ones to leave out at the limit.
         let mut waits = Vec::new();
+        if self.mesh().is_draining() {
+            self.list_drain_waits(&mut waits);
+        }
         self.mesh().list_waits(&mut waits);
         self.list_dissents(&mut waits);
         self.list_data_waits(&mut waits);
         self.values().list_waits(&mut waits);
         self.queues().list_waits(&mut waits);
-        if self.mesh().is_draining() {
-            self.list_drain_waits(&mut waits);
-        }
 
         let decisions = &mut self.base.context.decisions;
         self.waits.review(waits, decisions, now);
@@ -141,14 +142,22 @@ impl Core {
                 "the jobs of its workers",
             ),
             (!self.values().is_drained(), "its last values to move"),
-            (self.router().is_handing_off(), "its ordered topics to move"),
-            (self.router().has_marked(), "acks of its clients' messages"),
+            (
+                self.router().in_flight().is_handing_off(),
+                "its ordered topics to move",
+            ),
+            (
+                self.router().in_flight().has_marked(),
+                "acks of its clients' messages",
+            ),
             (!self.services().is_drained(), "its open requests"),
             (!self.tunnels.is_drained(mesh), "its tunnels to close"),
             (has_edges, "its edges or its uplink"),
         ];
+
+        let left = self.queues().tasks_left() + self.values().topics_left();
         for (_, what) in all.into_iter().filter(|(is_awaited, _)| *is_awaited) {
-            waits.push(Wait::new(format!("drain: waits for {what}")));
+            waits.push(Wait::at(left as u64, format!("drain: waits for {what}")));
         }
     }
 }

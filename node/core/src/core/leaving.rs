@@ -51,7 +51,7 @@ impl Core {
     pub(crate) fn has_moved(&self) -> bool {
         self.queues().has_moved_copies()
             && self.values().is_drained()
-            && !self.router().is_handing_off()
+            && !self.router().in_flight().is_handing_off()
             && self.edges.is_drained(&self.base)
     }
 
@@ -93,14 +93,14 @@ impl Core {
     /// Notes which messages and tasks this node's clients have sent so far, so that a drain can
     /// wait until these have reached other nodes.
     pub(crate) fn mark_sent(&mut self, now: Time) {
-        self.base.patterns.router.mark_published(now);
+        self.base.patterns.router.in_flight_mut().mark(now);
         self.base.patterns.queues.pushes_mut().mark();
     }
 
     /// Whether all messages and tasks that clients sent before the call of [`Core::mark_sent`] have
     /// reached the other nodes.
     pub(crate) fn has_forwarded_marked(&self) -> bool {
-        !self.router().has_marked() && !self.queues().has_marked()
+        !self.router().in_flight().has_marked() && !self.queues().has_marked()
     }
 
     /// The position that the next entry in a subscriber's queue will get. Positions only rise, so

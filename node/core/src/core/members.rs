@@ -26,7 +26,9 @@ impl Core {
         let may_lack_groups = is_cut_off || !self.base.absences.disks().is_empty();
         router.count_unheard(&self.base.context.mesh, may_lack_groups, has_met_all);
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
-        queues.note_durable_groups(|name| router.is_durable(name));
+        queues
+            .owner_mut()
+            .note_durable_groups(|name| router.groups().is_durable(name));
         queues.note_presence(router.presence(), now);
 
         if has_met_all && !may_lack_groups && !self.base.absences.may_miss_mesh() {

@@ -63,7 +63,7 @@ impl Core {
     /// do not.
     pub(super) fn review_keys(&mut self) {
         let now = self.base.context.now;
-        self.base.patterns.router.expire_keys(now);
+        self.base.patterns.router.receiver_mut().expire_keys(now);
         let budgets = self.budgets;
         let others = self.other_key_bytes();
         let tasks = self.queues().held_bytes();
@@ -87,6 +87,6 @@ impl Core {
     }
 
     fn other_key_bytes(&self) -> usize {
-        self.queues().key_bytes() + self.router().key_bytes()
+        self.queues().key_bytes() + self.router().receiver().key_bytes()
     }
 }

@@ -51,7 +51,7 @@ impl Core {
                     if let Output::Grouped(messages) = &output {
                         let Patterns { router, queues, .. } = &mut self.base.patterns;
                         match messages.first().and_then(|it| it.receipt) {
-                            Some(receipt) if router.is_patient(receipt) => {
+                            Some(receipt) if router.in_flight().is_patient(receipt) => {
                                 queues.handle_patient(messages, self.base.context.now);
                             }
                             _ => queues.handle_grouped(messages, self.base.context.now),

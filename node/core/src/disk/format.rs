@@ -355,7 +355,8 @@ mod tests {
                 topics.for_each(super::super::TopicRows::remove_hidden);
                 let seen = rows.partitions.values_mut().flat_map(|it| &mut it.seen);
                 seen.for_each(|it| it.ancestry = Default::default());
-                (rows.header.extension, rows.horizons) = Default::default();
+                rows.header.extension = Default::default();
+                rows.horizons = Default::default();
                 prop_assert_eq!(Rows::from_bytes(&rows.to_bytes()), Ok(rows));
             }
         }

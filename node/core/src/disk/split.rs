@@ -76,7 +76,8 @@ impl TopicRows {
     pub(crate) fn remove_hidden(&mut self) {
         self.entries.drain(..self.hidden());
         for (_, row) in &mut self.entries {
-            (row.shown, row.fingerprint) = Default::default();
+            row.shown = Default::default();
+            row.fingerprint = Default::default();
         }
     }
 }

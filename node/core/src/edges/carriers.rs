@@ -102,7 +102,13 @@ impl Carriers {
         for former in series.filter(|it| it.epoch < newest.epoch) {
             let node = Instance(former.node);
             let client = ClientId(former.client);
-            if !context.base.patterns.router.fence(node, client) {
+            if !context
+                .base
+                .patterns
+                .router
+                .receiver_mut()
+                .fence(node, client)
+            {
                 continue;
             }
             if node == context.base.mesh().me() {
@@ -135,7 +141,12 @@ impl Carriers {
                 *until = context.now + CARRIER_LIFETIME;
                 context.broadcast(&Notice::Carriers(vec![carrier.clone()]));
             } else if *until <= context.now {
-                context.base.patterns.router.unfence(node, client);
+                context
+                    .base
+                    .patterns
+                    .router
+                    .receiver_mut()
+                    .unfence(node, client);
             }
             context.now < *until
         });

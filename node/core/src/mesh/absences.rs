@@ -263,7 +263,10 @@ impl Absences {
         self.forget(mesh, now);
         self.cover();
         self.review_replaced(now);
-        (self.awaited, self.doubted, self.unmerged, self.disks) = Default::default();
+        self.awaited = Default::default();
+        self.doubted = Default::default();
+        self.unmerged = Default::default();
+        self.disks = Default::default();
 
         let concerned = self
             .processes

@@ -46,7 +46,7 @@ pub(super) const SELF: Slot = 0;
 pub(super) const EXEMPT_SHARE: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct Context {
+pub(crate) struct Context {
     pub(super) me: Instance,
     pub(super) limits: Limits,
     pub(super) budgets: crate::memory::Budgets,

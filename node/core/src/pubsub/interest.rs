@@ -4,6 +4,7 @@ pub(super) mod absent;
 pub(super) mod expired;
 mod gaps;
 pub(super) mod groups;
+pub(super) mod known;
 pub(super) mod prefixes;
 pub(super) mod subscriptions;
 

@@ -183,7 +183,8 @@ impl Remote {
         traffic.answers = Answers::default();
         traffic.exempt_bytes = 0;
         traffic.speed = Speed::Fast;
-        (traffic.flush, traffic.pause) = Default::default();
+        traffic.flush = Default::default();
+        traffic.pause = Default::default();
         lost.extend(traffic.outgoing.end());
         lost
     }

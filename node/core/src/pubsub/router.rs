@@ -24,6 +24,7 @@ use super::context::Context;
 use super::interest::subscriptions::Subscriptions;
 use super::limits::Limits;
 use super::named::NamedClients;
+use super::publish::in_flight::InFlight;
 use super::publish::origin::Origin;
 use super::publish::owner::Owner;
 use super::remote::joining::Joining;
@@ -70,6 +71,24 @@ impl Router {
 
     pub(crate) fn handle_budgets(&mut self, budgets: crate::memory::Budgets) {
         self.context.budgets = budgets;
+    }
+
+    /// This node as the receiver of published messages for its subscribers.
+    pub(crate) fn receiver(&self) -> &Receiver {
+        &self.receiver
+    }
+
+    pub(crate) fn receiver_mut(&mut self) -> &mut Receiver {
+        &mut self.receiver
+    }
+
+    /// The messages of this node's publishers that have not reached all nodes yet.
+    pub(crate) fn in_flight(&self) -> &InFlight {
+        &self.origin.in_flight
+    }
+
+    pub(crate) fn in_flight_mut(&mut self) -> &mut InFlight {
+        &mut self.origin.in_flight
     }
 
     pub(crate) fn limits(&self) -> Limits {

@@ -255,13 +255,6 @@ impl Queues {
         self.workers.groups_with_jobs(&self.context, now)
     }
 
-    /// Notes which groups without clients belong to durable subscribers, whose messages are stored
-    /// while they are away. Such subscribers do not ack, but their backlog gets the same long
-    /// lifetime as that of a group whose clients ack.
-    pub(crate) fn note_durable_groups(&mut self, is_durable: impl Fn(&[u8]) -> bool) {
-        self.owner.note_durable_groups(is_durable);
-    }
-
     /// Notes for each queue of the groups with several prefixes whether it has members now.
     pub(crate) fn note_presence<'a>(
         &mut self,

@@ -39,18 +39,6 @@ impl Queues {
         journal.map_or(WriteUrgency::Nothing, Journal::unsynced)
     }
 
-    /// Keeps groups that have no clients from dropping their messages for `time`, so that the
-    /// clients can reconnect. The time is capped at `GROUP_RETURN_TIMEOUT`.
-    pub(crate) fn keep_groups(&mut self, time: Time, now: Time) {
-        self.owner.keep_groups(time, now);
-    }
-
-    /// The rest of the grace period after a restart or a restore, during which groups that have no
-    /// clients drop no messages.
-    pub(crate) fn keeps_groups(&self, now: Time) -> Time {
-        self.owner.keeps_groups(now)
-    }
-
     /// For each queue that has forgotten finished ids since the last call, the age of the youngest
     /// of these ids.
     pub(crate) fn take_forgotten(&mut self) -> BTreeMap<Bytes, Time> {

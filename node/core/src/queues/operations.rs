@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 
+use super::Queues;
 use super::copy::Order;
 use super::sequences::ChangeSeq;
-use super::{Cursor, Queues};
-use crate::disk::{Clocks, QueueRows, Restored, Rows};
+use crate::disk::{Clocks, QueueRows, Restored};
 use crate::mesh::{Instance, Time, WorkerId};
 use crate::wire::queues::TaskId;
 
@@ -208,18 +208,6 @@ impl Queues {
     /// owner left to promote.
     pub(crate) fn is_settled(&self) -> bool {
         self.owner.is_settled(&self.context) && !self.replicas.has_orphans(&self.context)
-    }
-
-    /// Adds about `bytes` of this node's tasks to `page`, one part of a backup, starting behind the
-    /// cursor `after`. Returns the cursor for the next part, or `None` when all tasks are read.
-    pub(crate) fn read_backup(
-        &self,
-        after: &Cursor,
-        bytes: usize,
-        page: &mut Rows,
-        now: Time,
-    ) -> Option<Cursor> {
-        self.owner.read_backup(after, bytes, page, now)
     }
 
     /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, tasks that are

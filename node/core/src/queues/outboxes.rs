@@ -120,40 +120,6 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// The number of tasks in a queue, without dead letters.
-    pub(crate) fn waiting_in(&self, queue: &[u8]) -> usize {
-        self.owner
-            .copy_of(queue)
-            .map_or(0, |it| it.store.len() - it.store.dead())
-    }
-
-    /// A counter that changes when a merge reorders the queue's tasks. A caller that reads the
-    /// queue by position must then start over.
-    pub(crate) fn moves_in(&self, queue: &[u8]) -> u64 {
-        self.owner.copy_of(queue).map_or(0, |it| it.store.moves())
-    }
-
-    /// The size of each queue.
-    pub(crate) fn sizes(&self) -> impl Iterator<Item = QueueSize<'_>> {
-        self.owner.named_copies().map(|(name, copy)| QueueSize {
-            queue: name,
-            waiting: copy.store.len() - copy.store.dead(),
-            dead: copy.store.dead(),
-        })
-    }
-
-    /// The longest wait in each queue with ready tasks.
-    pub(crate) fn longest_waits(&self, now: Time) -> impl Iterator<Item = LongestWait<'_>> {
-        self.owner.named_copies().filter_map(move |(name, copy)| {
-            let count = copy.store.len() - copy.store.dead();
-            Some(LongestWait {
-                queue: name,
-                count: count as u64,
-                age: copy.store.longest_wait(now)?,
-            })
-        })
-    }
-
     /// Finishes these tasks of an edge's outbox. With a `refusal`, they become dead letters
     /// instead, with that text as the reason.
     pub(crate) fn end_in_outbox(

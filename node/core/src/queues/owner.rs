@@ -56,7 +56,7 @@ use crate::wire::queues::TaskId;
 /// them within the node's limits. Another copy of a queue is merged regardless of the limits,
 /// because its tasks were already acked to their pushers.
 #[derive(Debug)]
-pub(super) struct QueueOwner {
+pub(crate) struct QueueOwner {
     queues: Registry,
     admission: Admission,
     groups: Groups,
@@ -95,7 +95,9 @@ impl QueueOwner {
             .any(|it| it.delays_handoff(context, to))
     }
 
-    pub(super) fn has_only_copies(&self) -> bool {
+    /// Whether this node owns a queue that has tasks but no complete replica, so that some tasks
+    /// may exist only here.
+    pub(crate) fn has_only_copies(&self) -> bool {
         self.queues
             .all()
             .values()
@@ -151,15 +153,22 @@ impl QueueOwner {
         self.admission.set_shares(context, shares);
     }
 
-    pub(super) fn keep_groups(&mut self, time: Time, now: Time) {
+    /// Keeps groups that have no clients from dropping their messages for `time`, so that the
+    /// clients can reconnect. The time is capped at `GROUP_RETURN_TIMEOUT`.
+    pub(crate) fn keep_groups(&mut self, time: Time, now: Time) {
         self.groups.keep(time, now);
     }
 
-    pub(super) fn note_durable_groups(&mut self, is_durable: impl Fn(&[u8]) -> bool) {
+    /// Notes which groups without clients belong to durable subscribers, whose messages are stored
+    /// while they are away. Such subscribers do not ack, but their backlog gets the same long
+    /// lifetime as that of a group whose clients ack.
+    pub(crate) fn note_durable_groups(&mut self, is_durable: impl Fn(&[u8]) -> bool) {
         self.groups.note_durable(&self.queues, is_durable);
     }
 
-    pub(super) fn keeps_groups(&self, now: Time) -> Time {
+    /// The rest of the grace period after a restart or a restore, during which groups that have no
+    /// clients drop no messages.
+    pub(crate) fn keeps_groups(&self, now: Time) -> Time {
         self.groups.time_left(now)
     }
 
@@ -398,5 +407,10 @@ impl QueueOwner {
             self.admission.note_arrived(queue, owned.store());
         }
         owned
+    }
+
+    /// The number of tasks in the queues of this node.
+    pub(crate) fn owned_tasks(&self) -> usize {
+        self.copies().map(|it| it.store.len()).sum()
     }
 }

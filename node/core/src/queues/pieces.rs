@@ -123,7 +123,7 @@ impl Queues {
         let mut omitted = std::mem::take(&mut piece.omitted.0).into_iter().peekable();
         for (at, mut entry) in std::mem::take(&mut piece.tasks).into_iter().enumerate() {
             let id = entry.task.id;
-            let is_omitted = omitted.next_if(|it| at == (*it).into()).is_some();
+            let is_omitted = omitted.next_if(|it| at == usize::from(*it)).is_some();
             match stores.iter().find_map(|it| it.get(id)) {
                 Some(own) if is_omitted || own.body == entry.task.body.0 => {
                     entry.task.body = own.body.clone().into();

@@ -326,11 +326,6 @@ impl Queues {
         moving
     }
 
-    /// The number of tasks in the queues of this node.
-    pub(crate) fn owned_tasks(&self) -> usize {
-        self.owner.copies().map(|it| it.store.len()).sum()
-    }
-
     pub(crate) fn key_bytes(&self) -> usize {
         self.copies().map(QueueCopy::key_bytes).sum()
     }

@@ -63,7 +63,9 @@ impl BackupPage {
 
         let next = match cursor {
             Cursor::Tasks(after) => {
-                let next = queues.read_backup(&after, PAGE_BYTES, &mut rows, now);
+                let next = queues
+                    .owner()
+                    .read_backup(&after, PAGE_BYTES, &mut rows, now);
                 Some(next.map_or(Cursor::Topics(None), Cursor::Tasks))
             }
             Cursor::Topics(after) => {

@@ -103,7 +103,7 @@ impl Groups {
         let has_hidden_group = router.unheard().has_hidden_group();
         self.is_changed |= has_hidden_group != self.has_hidden_group;
         self.has_hidden_group = has_hidden_group;
-        let Some(mut names) = router.changed_groups(&mut self.version) else {
+        let Some(mut names) = router.groups().changed(&mut self.version) else {
             return;
         };
 

@@ -474,7 +474,7 @@ impl Storage {
         // reconnected yet. Do so even if a peer is already running, because that peer may have
         // started without data and not know the groups.
         if is_reboot || rows.has_group_messages() {
-            patterns.queues.keep_groups(Time::MAX, now);
+            patterns.queues.owner_mut().keep_groups(Time::MAX, now);
         }
         context.outputs.push_back(Output::Restoring {
             tasks,

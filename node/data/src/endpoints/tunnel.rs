@@ -155,7 +155,8 @@ async fn listen(driver: &Rc<Driver>, tunnel: &Rc<EndpointState>, bound: Option<B
     loop {
         tokio::select! {
             (stream, peer) = listener.accept("clients", &driver.metrics) => {
-                let (driver, tunnel) = (Rc::clone(driver), Rc::clone(tunnel));
+                let driver = Rc::clone(driver);
+                let tunnel = Rc::clone(tunnel);
                 spawn_local(async move {
                     if let Err(error) = accept(&driver, &tunnel, stream, peer).await {
                         report(&driver, &tunnel, error);

@@ -98,7 +98,8 @@ mod tests {
         let (mut pings, mut packets, now) = (Pings::default(), Packets::default(), Instant::now());
         let mut lossy_after = |count, sent, resent| {
             for _ in 0..count {
-                (packets.sent, packets.resent) = (packets.sent + sent, packets.resent + resent);
+                packets.sent += sent;
+                packets.resent += resent;
                 pings.note_ping(packets, now);
                 pings.note_pong(now);
             }

@@ -3,6 +3,7 @@
 //! This uses the buffered interface of rustls. The unbuffered one would save the receiver one copy
 //! of each byte, but cost the sender another.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, BufRead, Write};
 
@@ -14,6 +15,12 @@ use super::slices::write_front;
 /// How many bytes are read from the socket at once, or encrypted for one write. This size fits into
 /// a processor's cache.
 const BUFFER_BYTES: usize = 256 << 10;
+
+thread_local! {
+    /// A read buffer that no connection needs at the moment. Connections take turns with it, so
+    /// that the hundreds of idle links in a large mesh have none.
+    static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
+}
 
 /// The TLS state of a connection.
 #[derive(Debug)]
@@ -49,12 +56,28 @@ impl Records {
         buffer: &mut BytesMut,
         read: impl FnOnce(&mut BytesMut) -> io::Result<usize>,
     ) -> io::Result<usize> {
+        if self.incoming.is_empty() {
+            self.incoming = SPARE_BUFFER.take();
+        }
+        let result = self.read_and_decrypt(buffer, read);
+        if self.incoming.is_empty() {
+            SPARE_BUFFER.set(std::mem::take(&mut self.incoming));
+        }
+        result
+    }
+
+    fn read_and_decrypt(
+        &mut self,
+        buffer: &mut BytesMut,
+        read: impl FnOnce(&mut BytesMut) -> io::Result<usize>,
+    ) -> io::Result<usize> {
         let before = buffer.len();
         self.drained = false;
         self.decrypt(buffer)?;
         if buffer.len() > before {
             return Ok(buffer.len() - before);
         }
+
         self.incoming.reserve(BUFFER_BYTES);
         let room = self.incoming.capacity();
         let count = read(&mut self.incoming)?;

@@ -30,7 +30,7 @@ impl Edge {
         let ends_empty = context.common.is_leaving
             && !base.mesh().knows_disks()
             && self.own_backlog(base) == Backlog::default()
-            && base.queues().waiting_in(MESSAGES_OUTBOX) == 0;
+            && base.queues().owner().waiting_in(MESSAGES_OUTBOX) == 0;
         let custody = Custody {
             is_open: !ends_empty,
             founder: self.is_founder.then_some(base.mesh().me().0),

@@ -163,7 +163,7 @@ impl Keeper {
     fn store(&self, context: &mut Context<'_>) {
         let mesh = context.base.mesh();
         let queues = context.base.queues();
-        let may_store = match queues.waiting_in(&profile::QUEUE) {
+        let may_store = match queues.owner().waiting_in(&profile::QUEUE) {
             0 => is_keeper(context.base, mesh.me()) && !context.base.disk.is_restoring(),
             _ => self.values.is_some() && queues.may_deliver(&profile::QUEUE),
         };
@@ -187,7 +187,7 @@ impl Keeper {
     ) -> bool {
         let has_changed = self.follow_role(context, sessions, rules)
             | self.watch(context, sessions, rules, clock);
-        if context.base.queues().waiting_in(&profile::QUEUE) != 1 {
+        if context.base.queues().owner().waiting_in(&profile::QUEUE) != 1 {
             self.store(context);
         }
         if self

@@ -259,7 +259,7 @@ impl Messages {
     }
 
     fn store(&mut self, context: &mut Context<'_>) {
-        let waiting = context.base.queues().waiting_in(&DEMAND);
+        let waiting = context.base.queues().owner().waiting_in(&DEMAND);
         if let Some(demand) = self
             .demand
             .as_ref()
@@ -294,7 +294,9 @@ impl Messages {
         };
 
         if is_new {
-            (self.after, self.sent, self.sent_bytes) = Default::default();
+            self.after = Default::default();
+            self.sent = Default::default();
+            self.sent_bytes = Default::default();
             let added = self.demand.iter().flatten().cloned().collect();
             let removed = Vec::new();
             stream.send(&Frame::Subscribe { added, removed });
@@ -346,7 +348,7 @@ impl Messages {
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
         let queues = &mut context.base.patterns.queues;
         let mut too_large = Vec::new();
-        if std::mem::replace(&mut self.moves, queues.moves_in(&OUTBOX)) != self.moves {
+        if std::mem::replace(&mut self.moves, queues.owner().moves_in(&OUTBOX)) != self.moves {
             self.after = 0;
         }
 

@@ -174,7 +174,7 @@ impl Outboxes {
             return Turn::Over;
         }
 
-        if std::mem::replace(&mut window.moves, queues.moves_in(queue)) != window.moves {
+        if std::mem::replace(&mut window.moves, queues.owner().moves_in(queue)) != window.moves {
             window.after = 0;
         }
         let mut turn = Turn::Over;
@@ -245,7 +245,7 @@ pub(super) fn backlog(base: &Base, local: &Prefixes, terms: Option<&Terms>) -> B
         queue,
         waiting,
         dead,
-    } in base.queues().sizes()
+    } in base.queues().owner().sizes()
     {
         if queue == MESSAGES_OUTBOX {
             backlog.refused += dead as u64;

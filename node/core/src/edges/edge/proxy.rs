@@ -372,7 +372,8 @@ impl Proxy {
                 Ok(Frame::Tasks(bytes)) => return Some((Segment::Tasks(bytes), self.slot)),
                 Ok(Frame::Holding(tasks)) if self.formers.is_asking() => {
                     self.formers.add(std::mem::take(&mut self.slot), tasks);
-                    (self.reports, self.report_bytes) = Default::default();
+                    self.reports = Default::default();
+                    self.report_bytes = Default::default();
                 }
                 Ok(Frame::Idle) if self.phase == Phase::Retiring => self.phase = Phase::Idle,
                 _ => sessions.close(self.slot),

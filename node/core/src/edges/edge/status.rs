@@ -76,6 +76,7 @@ impl Edge {
         let wanted = self.facts.wanted();
         let queues = base
             .queues()
+            .owner()
             .sizes()
             .filter(|it| it.waiting > 0)
             .map(|it| (Right::Push, it.queue.clone()));
@@ -133,7 +134,7 @@ impl Edge {
     pub(in crate::edges) fn is_drained(&self, base: &Base) -> bool {
         let left = self.own_backlog(base);
         let mesh = base.mesh();
-        let messages = base.queues().waiting_in(MESSAGES_OUTBOX) as u64;
+        let messages = base.queues().owner().waiting_in(MESSAGES_OUTBOX) as u64;
         (self.sessions.terms().is_none() || self.topics.is_drained(base))
             && (mesh.has_intact_disk() || left.tasks + left.values + messages == 0)
     }

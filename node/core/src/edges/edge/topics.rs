@@ -184,7 +184,12 @@ impl HeldTopics {
         if is_open {
             self.epoch = Some(epoch);
             let topics = Topics::open(context, &Owner::default());
-            context.base.patterns.router.set_uplink(topics.client());
+            context
+                .base
+                .patterns
+                .router
+                .receiver_mut()
+                .set_uplink(topics.client());
             self.carriers
                 .announce(context, String::new(), epoch, topics.client());
             let former = self.topics.replace(topics);

@@ -170,7 +170,7 @@ impl EdgeValues {
     pub(super) fn is_outdated(&self, base: &Base) -> bool {
         self.must_restart
             || self.writes.is_reordered()
-            || base.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
+            || base.queues().owner().waiting_in(VALUES_OUTBOX) != self.writes.len()
             || self.following.may_lack_value(&self.writes)
     }
 

@@ -56,7 +56,8 @@ impl Waits {
 
     fn follow(&mut self, connection: Option<ClientId>) {
         if std::mem::replace(&mut self.connection, connection) != connection {
-            (self.from_hub, self.told_hub) = Default::default();
+            self.from_hub = Default::default();
+            self.told_hub = Default::default();
         }
     }
 }
@@ -67,7 +68,7 @@ impl Edge {
     pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
         let base = &*context.base;
         let now = context.now;
-        let queues = base.queues().longest_waits(now);
+        let queues = base.queues().owner().longest_waits(now);
         let mut own: Vec<_> = queues
             .filter_map(|it| self.wait_in_queue(base, it))
             .collect();

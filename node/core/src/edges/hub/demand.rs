@@ -173,7 +173,7 @@ impl<'a> Demand<'a> {
         }
         let marks = groups
             .iter()
-            .filter_map(|it| Some((it.1, router.mark_of_group(it.1)?.into())));
+            .filter_map(|it| Some((it.1, router.groups().mark_of(it.1)?.into())));
         Self {
             router,
             marks: marks.collect(),

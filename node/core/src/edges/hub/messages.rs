@@ -366,7 +366,7 @@ impl Messages {
 
             base.clients.pacing.note_write(client, context.now);
             let router = &mut base.patterns.router;
-            router.set_sibling(client, Some(*subscriber));
+            router.receiver_mut().set_sibling(client, Some(*subscriber));
             let name = Address::NONE.join(&name);
             router.handle_acked_publish(
                 &mut base.context.sessions,
@@ -398,7 +398,7 @@ impl Messages {
 
     pub(super) fn close(self, context: &mut Context<'_>) {
         let router = &mut context.base.patterns.router;
-        router.set_sibling(self.publisher, None);
+        router.receiver_mut().set_sibling(self.publisher, None);
         context.close(self.publisher);
     }
 }

@@ -15,7 +15,7 @@ use super::outbox::{Assigned, New, Outbox, Undone};
 use super::trace::trace_of;
 use crate::memory::prefetch;
 use crate::mesh::{ClientId, Instance, Time};
-use crate::output::{Hop, Inner, Output};
+use crate::output::{Hop, Inner, Output, Receipt};
 use crate::pubsub::context::{Context, EXEMPT_SHARE};
 use crate::stats::Amount;
 use crate::wire::pubsub::RecordAck;
@@ -402,6 +402,18 @@ impl InFlight {
         self.direct.unasked == 0
             && (ignores_acked || self.direct.messages == 0)
             && undone.all(|(_, record)| ignores_acked && record.acked_on.is_some())
+    }
+
+    /// Whether owners have changed, and this node still waits for some other node to switch to the
+    /// new owners. That node may still send messages on topics with one order to a former owner.
+    pub(crate) fn is_handing_off(&self) -> bool {
+        self.hand_off().is_waiting()
+    }
+
+    /// Whether the acked message that `receipt` identifies waits if the work queue of a group is
+    /// full, instead of failing.
+    pub(crate) fn is_patient(&self, receipt: Receipt) -> bool {
+        self.acked.is_patient(receipt)
     }
 }
 

@@ -10,63 +10,30 @@ use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::names::groups::{GROUP, is_nameless, parts};
 use crate::names::{MAX_PREFIX_BYTES, Prefixes};
 use crate::pubsub::DropReason;
-use crate::pubsub::interest::absent::{Departure, Orphan, has_credit, no_credit_mark};
-use crate::pubsub::interest::expired::{EXPIRED, announcement, name_in};
-use crate::pubsub::interest::groups::departure;
+use crate::pubsub::interest::absent::{Orphan, no_credit_mark};
+use crate::pubsub::interest::expired::{announcement, name_in};
+use crate::pubsub::interest::known::KnownGroups;
 use crate::pubsub::publish::origin::{Replay, Unheard};
 use crate::pubsub::remote::members::Members;
 use crate::settings::WorkQueueRule;
 use crate::wire::edges::MAX_GROUPS;
 
 impl Router {
+    pub(crate) fn groups(&self) -> KnownGroups<'_> {
+        KnownGroups {
+            nodes: &self.context.nodes,
+        }
+    }
+
     /// The names of the groups that have stopped collecting messages, because their clients were
     /// absent for too long. Only groups whose clients ack their messages are listed.
     pub fn expired_groups(&self) -> impl Iterator<Item = &[u8]> {
         self.subscriptions.expired_groups()
     }
 
-    /// The list of the mesh's groups, in the form that disks and backups store.
-    ///
-    /// A group's name is followed by one extra entry if its clients do not ack, and by one if they
-    /// have unsubscribed. The list ends with an entry for each group that has expired because its
-    /// clients stayed away.
-    pub(crate) fn stored_groups(&self) -> Vec<Vec<u8>> {
-        let nodes = &self.context.nodes;
-        nodes
-            .beginning_with(GROUP)
-            .into_iter()
-            .flat_map(|name| {
-                let mark = self.mark_of_group(&name);
-                let left = departure(nodes, &name)
-                    .filter(|it| *it == Departure::Unsubscribed)
-                    .map(|it| it.mark(&name));
-                [name].into_iter().chain(mark).chain(left)
-            })
-            .chain(nodes.beginning_with(EXPIRED))
-            .collect()
-    }
-
-    /// Returns [`Router::stored_groups`] if any subscription in the mesh has changed since the
-    /// caller last asked. `version` is the version of the subscriptions that the caller saw last,
-    /// and the call updates it.
-    pub(crate) fn changed_groups(&self, version: &mut u64) -> Option<Vec<Vec<u8>>> {
-        let has_changed = std::mem::replace(version, self.context.nodes.changes()) != *version;
-        has_changed.then(|| self.stored_groups())
-    }
-
-    /// Whether any client of a group has a credit, which means that it acks its messages. Also true
-    /// if the group waits for such a client to return, or has expired during that wait.
-    pub(crate) fn is_durable(&self, name: &[u8]) -> bool {
-        has_credit(&self.context.nodes, name) || self.has_expired(name)
-    }
-
     /// The queues of the groups with several prefixes, and whether each has members.
     pub(crate) fn presence(&mut self) -> impl Iterator<Item = (&Bytes, bool)> + Clone {
         self.origin.groups.presence(&self.context.nodes)
-    }
-
-    fn has_expired(&self, name: &[u8]) -> bool {
-        announcement(name).is_some_and(|it| !self.context.nodes.ids_of(&it).is_empty())
     }
 
     /// Counts a publisher as throttled, because it waits for a group.
@@ -120,15 +87,10 @@ impl Router {
     ) {
         stored.retain(|it| !is_nameless(it));
         self.keep_groups(stored, now);
-        let unknown =
-            queues.filter(|it| self.context.nodes.ids_of(it).is_empty() && !self.has_expired(it));
+        let unknown = queues.filter(|it| {
+            self.context.nodes.ids_of(it).is_empty() && !self.groups().has_expired(it)
+        });
         self.keep_groups(unknown.map(|it| it.to_vec()).collect(), now);
-    }
-
-    /// The text by which nodes tell each other that a group's clients have no credit, and so do not
-    /// ack. Returns `None` if any client of the group has a credit.
-    pub(crate) fn mark_of_group(&self, name: &[u8]) -> Option<Vec<u8>> {
-        (!has_credit(&self.context.nodes, name)).then(|| no_credit_mark(name))
     }
 
     /// At a hub: finds the groups that an edge remembers but the hub no longer has. Notes them as

@@ -2,32 +2,14 @@
 //! serving its clients meanwhile.
 
 use super::Router;
-use crate::mesh::{ClientId, Time};
+use crate::mesh::ClientId;
 use crate::settings::QueuePolicy;
 
 impl Router {
-    /// Whether owners have changed, and this node still waits for some other node to switch to the
-    /// new owners. That node may still send messages on topics with one order to a former owner.
-    pub(crate) fn is_handing_off(&self) -> bool {
-        self.origin.in_flight.hand_off().is_waiting()
-    }
-
     /// From now on, refuses writes of last values that ask for an ack. Call this when the whole
     /// mesh stops: no owner stays, so such writes would wait until the drain times out.
     pub(crate) fn refuse_values(&mut self) {
         self.origin.refuses_values = true;
-    }
-
-    /// Notes which messages of this node's publishers are in flight now, so that a drain can wait
-    /// for these and ignore later ones.
-    pub(crate) fn mark_published(&mut self, now: Time) {
-        self.origin.in_flight.mark(now);
-    }
-
-    /// Whether a message that was in flight at the call of [`Router::mark_published`] has yet to
-    /// reach a living node that subscribes to it.
-    pub(crate) fn has_marked(&self) -> bool {
-        self.origin.in_flight.has_marked()
     }
 
     /// Whether a subscriber's queue still has entries before `position` that this node must write

@@ -79,15 +79,6 @@ impl Router {
             .handle_acked_publish(context, owner, receiver, client, acked);
     }
 
-    /// Forgets the expired idempotency keys of delivered messages.
-    pub(crate) fn expire_keys(&mut self, now: Time) {
-        self.receiver.delivered.expire(now);
-    }
-
-    pub(crate) fn key_bytes(&self) -> usize {
-        self.receiver.delivered.bytes()
-    }
-
     /// Counts a published message as dropped, because it was too large or had too many frames. The
     /// driver has already skipped its bytes.
     pub fn handle_excess(&mut self) {

@@ -6,7 +6,7 @@ use zmesh_zmtp::frames::Span;
 use super::Router;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::{CASUAL_TOPIC, Prefixes, groups, is_reserved};
-use crate::output::{Output, Receipt};
+use crate::output::Output;
 use crate::pubsub::{DropReason, Guarded, Storing, Unreceived, system};
 use crate::wire::Stamp;
 
@@ -106,12 +106,6 @@ impl Router {
             .release_withheld(self.context.at(now), client, prefix);
     }
 
-    /// At an edge: sets the internal client that forwards published messages to the hub. That
-    /// client gets no messages that have come from the hub.
-    pub(crate) fn set_uplink(&mut self, client: ClientId) {
-        self.receiver.uplink = Some(client.0);
-    }
-
     /// Notes that this node is an edge, whose last values are copies of the hub's values.
     pub(crate) fn set_edge(&mut self) {
         self.context.refresh.is_cache = true;
@@ -152,15 +146,6 @@ impl Router {
         self.origin.storing.unwanted.as_ref()
     }
 
-    /// At a hub: notes that two internal clients publish and subscribe for the same edge, so that
-    /// the edge does not get its own messages back. `None` removes the pair.
-    pub(crate) fn set_sibling(&mut self, publisher: ClientId, subscriber: Option<ClientId>) {
-        match subscriber {
-            Some(it) => self.receiver.siblings.insert(publisher.0, it.0),
-            None => self.receiver.siblings.remove(&publisher.0),
-        };
-    }
-
     /// Whether an acked message of this size on `topic` would be published now, instead of being
     /// held back or refused.
     pub(crate) fn takes_acked(&mut self, topic: &[u8], bytes: usize, now: Time) -> bool {
@@ -174,23 +159,6 @@ impl Router {
     pub(crate) fn groups_of(&mut self, topic: &[u8]) -> Vec<Bytes> {
         self.context.nodes.trim();
         self.origin.groups.queues_of(&self.context.nodes, topic)
-    }
-
-    /// Whether the acked message that `receipt` identifies waits if the work queue of a group is
-    /// full, instead of failing.
-    pub(crate) fn is_patient(&self, receipt: Receipt) -> bool {
-        self.origin.in_flight.acked.is_patient(receipt)
-    }
-
-    /// From now on, skips the messages that the internal client `client` at `node` publishes,
-    /// because its uplink has been replaced. Last values still pass. Returns `false` if that client
-    /// was fenced off already.
-    pub(crate) fn fence(&mut self, node: Instance, client: ClientId) -> bool {
-        self.receiver.fenced.insert((node, client.0))
-    }
-
-    pub(crate) fn unfence(&mut self, node: Instance, client: ClientId) {
-        self.receiver.fenced.remove(&(node, client.0));
     }
 
     /// Creates or removes a group that collects published messages even though no client has joined

@@ -388,6 +388,41 @@ impl Receiver {
     pub(crate) fn origins(&self) -> usize {
         self.received.len()
     }
+
+    /// Forgets the expired idempotency keys of delivered messages.
+    pub(crate) fn expire_keys(&mut self, now: Time) {
+        self.delivered.expire(now);
+    }
+
+    pub(crate) fn key_bytes(&self) -> usize {
+        self.delivered.bytes()
+    }
+
+    /// At an edge: sets the internal client that forwards published messages to the hub. That
+    /// client gets no messages that have come from the hub.
+    pub(crate) fn set_uplink(&mut self, client: ClientId) {
+        self.uplink = Some(client.0);
+    }
+
+    /// At a hub: notes that two internal clients publish and subscribe for the same edge, so that
+    /// the edge does not get its own messages back. `None` removes the pair.
+    pub(crate) fn set_sibling(&mut self, publisher: ClientId, subscriber: Option<ClientId>) {
+        match subscriber {
+            Some(it) => self.siblings.insert(publisher.0, it.0),
+            None => self.siblings.remove(&publisher.0),
+        };
+    }
+
+    /// From now on, skips the messages that the internal client `client` at `node` publishes,
+    /// because its uplink has been replaced. Last values still pass. Returns `false` if that client
+    /// was fenced off already.
+    pub(crate) fn fence(&mut self, node: Instance, client: ClientId) -> bool {
+        self.fenced.insert((node, client.0))
+    }
+
+    pub(crate) fn unfence(&mut self, node: Instance, client: ClientId) {
+        self.fenced.remove(&(node, client.0));
+    }
 }
 
 impl Routed<'_> {

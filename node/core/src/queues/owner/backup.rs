@@ -35,7 +35,7 @@ impl QueueOwner {
 
     /// Adds about `bytes` of this node's tasks to `page`, one part of a backup, starting behind the
     /// cursor `after`. Returns the cursor for the next part, or `None` when all tasks are read.
-    pub(in crate::queues) fn read_backup(
+    pub(crate) fn read_backup(
         &self,
         after: &Cursor,
         mut bytes: usize,

@@ -37,10 +37,7 @@ impl QueueOwner {
         if !context.incoming.is_from(queue, from) {
             context.decisions.note_queue(queue, || {
                 let name = context.mesh.name_of(from);
-                format!(
-                    "begins to merge a copy from {name}, with {} tasks",
-                    amount.items
-                )
+                format!("begins to merge a copy from {name}")
             });
         }
 
@@ -235,10 +232,9 @@ impl QueueOwner {
     }
 
     pub(in crate::queues) fn clear_held(&mut self, queue: &Bytes) {
-        self.queues
-            .get_mut(queue)
-            .into_iter()
-            .for_each(|it| it.clear_held());
+        if let Some(owned) = self.queues.get_mut(queue) {
+            owned.clear_held();
+        }
     }
 
     /// Finds a queue whose workers wait for tasks that are still being handed off to this node, and

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use super::QueueOwner;
-use crate::mesh::ClientId;
+use crate::mesh::{ClientId, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::QueueCopy;
 use crate::queues::failure::Failure;
+use crate::queues::{LongestWait, QueueSize};
 use crate::wire::queues::{Piece, TaskId};
 
 impl QueueOwner {
@@ -52,5 +53,38 @@ impl QueueOwner {
         piece: Piece,
     ) {
         self.queues.open(context, queue).append(context, piece);
+    }
+
+    /// The number of tasks in a queue, without dead letters.
+    pub(crate) fn waiting_in(&self, queue: &[u8]) -> usize {
+        self.copy_of(queue)
+            .map_or(0, |it| it.store.len() - it.store.dead())
+    }
+
+    /// A counter that changes when a merge reorders the queue's tasks. A caller that reads the
+    /// queue by position must then start over.
+    pub(crate) fn moves_in(&self, queue: &[u8]) -> u64 {
+        self.copy_of(queue).map_or(0, |it| it.store.moves())
+    }
+
+    /// The size of each queue.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = QueueSize<'_>> {
+        self.named_copies().map(|(name, copy)| QueueSize {
+            queue: name,
+            waiting: copy.store.len() - copy.store.dead(),
+            dead: copy.store.dead(),
+        })
+    }
+
+    /// The longest wait in each queue with ready tasks.
+    pub(crate) fn longest_waits(&self, now: Time) -> impl Iterator<Item = LongestWait<'_>> {
+        self.named_copies().filter_map(move |(name, copy)| {
+            let count = copy.store.len() - copy.store.dead();
+            Some(LongestWait {
+                queue: name,
+                count: count as u64,
+                age: copy.store.longest_wait(now)?,
+            })
+        })
     }
 }

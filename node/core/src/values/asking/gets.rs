@@ -128,12 +128,9 @@ impl Open {
     ) {
         let mut found = Vec::new();
         let now = context.now();
-        if self
-            .reading
-            .take(context.mesh(), from, page, doubted, now, |it| {
-                found.push(it)
-            })
-        {
+        let mesh = context.mesh();
+        let collect = |message| found.push(message);
+        if self.reading.take(mesh, from, page, doubted, now, collect) {
             self.until = now + GET_TIMEOUT;
             self.fruitless.clear();
         } else if !self.fruitless.contains(&from) {

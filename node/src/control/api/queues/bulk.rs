@@ -235,7 +235,7 @@ impl BulkQuery {
 }
 
 /// Waits until the queue's changes so far pass `test`. Returns false if that does not happen before
-/// `end`.
+/// `end`, and `None` if the node has stopped.
 async fn is_stored(
     shared: &Shared,
     queue: &Bytes,

@@ -25,7 +25,7 @@ fn messages_of_an_abandoned_prefix_go_to_members_with_a_shorter_one() {
     let second = Time::from_secs;
     // Begin the grace period that follows a node's start. Groups drop no messages during it,
     // but must still move them to queues that have clients.
-    queues.keep_groups(Time::MAX, second(0));
+    queues.owner_mut().keep_groups(Time::MAX, second(0));
     queues.handle_member(
         ClientId(1),
         queue.clone(),

@@ -74,10 +74,13 @@ impl OwnedQueue {
             "a node that can take a replica, because min-copies is 2"
         } else if !context.owns(self.name()) {
             "the hand-off"
+        } else if context.awaits_tasks(self.name()) {
+            "the older tasks of the queue, which may need the room"
         } else {
             "room, because the queue or this node's memory for tasks is full"
         };
-        Some(Wait::new(format!("commits wait for {what}")))
+        let done = self.counts.done;
+        Some(Wait::at(done, format!("commits wait for {what}")))
     }
 
     fn delivery_wait(&self, context: &Context) -> Option<Wait> {
@@ -105,7 +108,8 @@ impl OwnedQueue {
         } else {
             return None;
         };
-        Some(Wait::new(format!("ready tasks wait for {what}")))
+        let given = self.counts.given;
+        Some(Wait::at(given, format!("ready tasks wait for {what}")))
     }
 
     /// Names the copies that lack a change of the queue: this node's disk, the replica, or both.

@@ -148,7 +148,8 @@ impl Outage {
             // Do not end an outage: these tasks were delivered before the failed tasks, so the
             // workers may have broken since. But restart the count of failures in a row, which
             // begins an outage: bad tasks may simply fail faster than good tasks finish.
-            (self.streak.in_a_row, self.streak.began_at) = Default::default();
+            self.streak.in_a_row = Default::default();
+            self.streak.began_at = Default::default();
             return;
         }
 

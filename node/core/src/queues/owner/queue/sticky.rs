@@ -42,7 +42,8 @@ impl Sticky {
     pub(super) fn reopen(&mut self, changed: BTreeSet<Lane>, workers: &mut WorkerPool) {
         if self.chosen_among != workers.version() {
             self.chosen_among = workers.version();
-            (self.chosen, self.buckets) = Default::default();
+            self.chosen = Default::default();
+            self.buckets = Default::default();
             self.open.extend((0..=Bucket::MAX).map(Lane::Idle));
             self.open.extend(workers.iter().map(|it| Lane::Held(*it.0)));
         }

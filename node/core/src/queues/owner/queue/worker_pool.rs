@@ -345,10 +345,9 @@ impl WorkerPool {
             let tried = task.tried.as_ref();
             if let Some(tried) = tried.filter(|_| !task.tried_by().contains(by)) {
                 for worker_id in task.tried_by() {
-                    self.workers
-                        .get_mut(worker_id)
-                        .into_iter()
-                        .for_each(|it| it.record.note_done_elsewhere(tried.since));
+                    if let Some(worker) = self.workers.get_mut(worker_id) {
+                        worker.record.note_done_elsewhere(tried.since);
+                    }
                 }
             }
         }
