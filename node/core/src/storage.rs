@@ -94,6 +94,11 @@ impl Disk {
         self.storage.as_ref().is_some_and(|it| it.is_full_again())
     }
 
+    /// Whether the disk is nearly full, so that peers move no backlog here.
+    pub(crate) fn is_short(&self) -> bool {
+        self.is_short
+    }
+
     pub(crate) fn failing_since(&self) -> Option<Time> {
         self.storage.as_ref()?.failing_since()
     }

@@ -104,6 +104,10 @@ impl Core {
             let text = "disk: waits to hear from the former members, or is loading the stored data";
             waits.push(Wait::new(text.into()));
         }
+        if self.base.disk.is_short() {
+            let text = "disk: this node's disk is nearly full, so no backlog moves here";
+            waits.push(Wait::new(text.into()));
+        }
         if let Some(since) = self.disk_failing_since() {
             let text = if self.disk_stays_full() {
                 "disk: this node's disk is full"

@@ -30,6 +30,7 @@ impl Core {
     }
 
     pub(super) fn take_leaving(&mut self) {
+        self.base.context.decisions.note(|| "drain: begins".into());
         self.base.clients.announce_leaving();
         self.base.disk.handle_leaving();
         self.base.context.mesh.handle_leaving();

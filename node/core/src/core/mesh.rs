@@ -69,7 +69,7 @@ impl Core {
             .notices_mut()
             .handle_record(&topology.record);
         self.base.clients.announce_state(&context.mesh);
-        if !Arc::ptr_eq(&former_ring, context.mesh.ring()) {
+        if former_ring.digest() != context.mesh.ring().digest() {
             let decisions = &mut context.decisions;
             decisions.note(|| context.mesh.describe_ring_change(&former_ring));
         }

@@ -110,9 +110,7 @@ impl Mesh {
 
     /// Why this node sends a barrier to `peer`.
     pub(crate) fn barrier_reason(&self, peer: Instance) -> &'static str {
-        self.gap_of(peer).map_or(
-            "the ring or the session has changed, or this node was suspected",
-            |gap| gap.describe(),
-        )
+        self.gap_of(peer)
+            .map_or("both must confirm the ring", |gap| gap.describe())
     }
 }

@@ -21,7 +21,8 @@ struct Merged {
 
 impl Merges {
     pub(super) fn count(&mut self, context: &Context, whole: &Whole) {
-        if context.decisions.is_enabled() {
+        // The first write to a partition begins its replica with an empty copy.
+        if context.decisions.is_enabled() && !whole.contents.topics.is_empty() {
             let role = if whole.is_replica { "replica" } else { "owner" };
             let merged = self.0.entry((whole.from, role)).or_default();
             merged.partitions += 1;

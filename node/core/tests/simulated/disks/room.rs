@@ -151,17 +151,20 @@ fn the_debug_log_tells_why_a_hand_off_stalls_and_when_it_ends() {
     stored.mesh.update_views();
     stored.pass(30);
 
-    let name = |node| crate::support::member(node).name;
+    let name = |node| format!("{node:016x}");
     let (next_name, third_name) = (name(next), name(third));
     let log = stored.decisions(owner);
     for line in [
         "ring: its size is now 2; this node is out".into(),
         format!("queue \"jobs\": begins to hand off {TASKS} tasks to {next_name}"),
-        format!("the hand-off to {next_name} waits for room on the disk of {third_name} [for 1 s]"),
+        format!(
+            "the hand-off to {next_name} waits for room on the nearly full disk of {third_name}"
+        ),
     ] {
         assert!(log.contains(&line), "{line}\n{log}");
     }
     assert!(!log.contains("xxx"), "{log}");
+    assert!(stored.decisions(third).contains("disk is nearly full"));
 
     stored.set_space(third, ROOM_BYTES, ROOM_BYTES);
     stored.pass(30);

@@ -230,7 +230,7 @@ impl OwnedQueue {
             context.decisions.note_queue(self.name(), || {
                 let tasks = self.store().len();
                 match self.feeds().replica().map(|it| context.mesh.describe(it)) {
-                    Some(name) => format!("begins a replica of {tasks} tasks at {name}"),
+                    Some(name) => format!("begins a replica at {name}, with {tasks} tasks so far"),
                     None => format!("has no node for a replica of its {tasks} tasks"),
                 }
             });

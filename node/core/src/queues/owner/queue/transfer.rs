@@ -164,7 +164,8 @@ impl Transfer {
         } else if !self.unacked.is_empty() {
             "an ack, which comes when that node's disk and its replica have the tasks".into()
         } else if let Some(node) = self.node_without_room(context, copy) {
-            format!("room on the disk of {}", mesh.name_of(node))
+            let name = mesh.name_of(node);
+            format!("room on the nearly full disk of {name}, which must store the tasks")
         } else {
             "its turn, behind the unacked pieces of other queues".into()
         };
