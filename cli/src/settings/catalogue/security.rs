@@ -18,7 +18,7 @@ const UNLISTED: [(&str, bool); 2] = [("allow", false), ("deny", true)];
 pub(super) const KEY: Setting = Setting {
     name: "key",
     value_name: "FILE",
-    help: "Secret key of the mesh, from `zmesh key`: encrypts all connections; repeatable",
+    help: "Secret key of the mesh, from `zmesh key`: encrypts all but HTTP; repeatable",
     details: "The node uses the first key, but accepts connections with any key in the list. See \
               [security](security.md).",
     heading: SECURITY,

@@ -62,5 +62,11 @@ impl LastValues {
             );
             waits.push(Wait::at(count, text));
         }
+
+        let left = self.moving().handing_off.items;
+        if left > 0 {
+            let text = "values: has copies left that belong at other nodes";
+            waits.push(Wait::at(left as u64, text.into()));
+        }
     }
 }
