@@ -139,7 +139,11 @@ impl LastValues {
         let end = piece.end.take();
         let now = self.context.now;
         self.claims.note_piece(&self.context, from, offer.is_some());
-        if offer.is_none() {
+
+        // The first write to a partition begins its replica with an empty copy. That is no sign of
+        // a move, and a stream of new topics must not keep this node from handing back its copies.
+        let is_empty = basis.is_none() && piece.contents.topics.is_empty();
+        if offer.is_none() && !is_empty {
             self.offers.note_piece(from, now);
         }
         self.incoming.add(from, basis, piece, now);

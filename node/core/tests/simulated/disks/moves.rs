@@ -92,3 +92,30 @@ fn a_hand_off_of_values_advances_with_each_batch_of_a_slow_disk() {
         assert_eq!(stalled_seconds(&mut stored), 0);
     }
 }
+
+#[test]
+fn writes_to_new_topics_do_not_prolong_a_move() {
+    let mut topics = (0..).map(|it| format!("v{it}"));
+    let mut write = |stored: &mut Stored, count| {
+        for name in topics.by_ref().take(count) {
+            let frames = ["$zmesh.publish", &name, &name, "x"].map(str::as_bytes);
+            stored.mesh.send_frames(1, CLIENT, &frames);
+            stored.pass_in_steps(1, Time::from_millis(10));
+        }
+    };
+    let mut stored = Stored::new(2);
+    write(&mut stored, 300);
+    let new = stored.boot(Table::new());
+    write(&mut stored, 200);
+    stored.mesh.input(new, Input::Joined);
+    write(&mut stored, 800);
+
+    let nodes = Vec::from_iter(stored.mesh.nodes.values());
+    assert!(nodes[2].values().stats().topics > 0);
+    let left = Vec::from_iter(
+        nodes
+            .iter()
+            .map(|it| it.values().moving().handing_off.items),
+    );
+    assert_eq!(left, [0; 3]);
+}
