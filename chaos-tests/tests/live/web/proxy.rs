@@ -27,7 +27,7 @@ impl Drop for Nginx {
 
 /// Starts nginx. Returns it, and its addresses without and with TLS.
 fn nginx(folder: &Path, node: &Node) -> (Nginx, [String; 2]) {
-    certify(folder, "mesh");
+    certify(folder, "web");
     let listeners = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
     let [plain, secure] = listeners.each_ref().map(|it| {
         it.set_nonblocking(true).unwrap();
