@@ -65,7 +65,7 @@ setup: ## Install what the tests need from Debian, npm, PyPI, Go and rustup; it 
 	@.ci/setup
 
 ##@ Build
-.PHONY: build build-pgo build-lab doc deb wheels windows dist console
+.PHONY: build build-pgo build-lab doc book deb wheels windows dist console
 
 build: ## Build the program for use: target/release/zmesh
 	$(CARGO) build --locked --release -p zmesh
@@ -84,6 +84,13 @@ doc: ## Build the API documentation, with warnings as errors: target/doc
 	$(CARGO) doc --locked --workspace --no-deps --lib --exclude zmesh-node-data
 
 BUILD ?= build
+MDBOOK ?= target/tools/bin/mdbook
+book: $(BUILD) $(MDBOOK) ## Build the manual as a book with search, and check its links: target/book
+	python3 -B packaging/book/build.py target/release/zmesh $(MDBOOK) target/book
+
+target/tools/bin/mdbook:
+	$(CARGO) install --locked --root target/tools --no-default-features --features search mdbook@0.5.4
+
 deb: $(BUILD) target/tools/bin/cargo-deb ## Build the Debian package: target/debian/zmesh_*.deb
 	packaging/build-deb
 
@@ -98,7 +105,7 @@ windows: setup ## Build the program for Windows, and test its service under Wine
 	packaging/windows/test
 
 dist: ## Build all files of a release with their checksums: target/dist (long at first)
-	$(MAKE) deb BUILD=build-pgo
+	$(MAKE) deb book BUILD=build-pgo
 	packaging/windows/build --release
 	packaging/dist
 
