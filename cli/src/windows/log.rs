@@ -46,7 +46,7 @@ pub(super) fn start(service: &str) -> Option<WorkerGuard> {
         .build(&folder);
     match file {
         Ok(file) => {
-            FILE.set(Mutex::new(file));
+            let _ = FILE.set(Mutex::new(file));
         }
         Err(error) => report(&format!(
             "there is no log file, because {} cannot be written: {error}",

@@ -45,11 +45,8 @@ pub(super) fn run(mut args: RunArgs) -> Result<Outcome> {
 
 /// Called by Windows in a separate thread, with the name of the service as first argument.
 fn main(arguments: Vec<OsString>) {
-    let name = arguments
-        .into_iter()
-        .next()
-        .unwrap_or(SERVICE.into())
-        .to_string_lossy();
+    let name = arguments.into_iter().next().unwrap_or(SERVICE.into());
+    let name = name.to_string_lossy();
     let log = log::start(&name);
     let service = match service::register(&name) {
         Ok(service) => service,
