@@ -24,7 +24,7 @@ FOR_DEVELOPERS = {
 }
 EXAMPLES = {"examples/README.md": "Examples", "packaging/go/README.md": "The Go module"}
 COPIED = ["README.md", "CHANGELOG.md", "LICENSE-MIT", "LICENSE-APACHE", "docs"]
-COMMANDS = "docs/command-reference.md"
+COMMANDS = "commands.md"
 LINK = re.compile(r"\[([^]]+)\]\(([^)#]+\.md)\)")
 
 
