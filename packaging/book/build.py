@@ -39,7 +39,7 @@ def subcommands(text: str, is_top: bool) -> Iterator[str]:
         heading, _, lines = section.partition("\n")
         if heading == "Options:":
             return
-        if heading == "Commands:" or (is_top and heading.endswith(":")):
+        if heading in ("Commands:", "Actions:") or (is_top and heading.endswith(":")):
             names = re.findall(r"^  ([a-z-]+) ", lines, re.MULTILINE)
             yield from (name for name in names if name != "help")
 
