@@ -94,6 +94,32 @@ async fn data_passes_both_ways_wherever_reads_and_buffers_end() {
 }
 
 #[tokio::test]
+async fn idle_links_share_one_read_buffer() {
+    // An unusual capacity marks the buffer. Its address would prove nothing, because the allocator
+    // can give a freed address to a new buffer.
+    const MARK_BYTES: usize = 4 << 20;
+    let mut links = [pair().await, pair().await];
+    let mut is_marked = Vec::new();
+
+    for (turn, index) in [0, 1, 0].into_iter().enumerate() {
+        let (own, peer) = &mut links[index];
+        let wire = sealed_by(peer, b"hello");
+        let mut data = BytesMut::with_capacity(100);
+        let read = own.read(&mut data, |buffer| {
+            is_marked.push(buffer.capacity() >= MARK_BYTES);
+            if turn == 0 {
+                buffer.reserve(2 * MARK_BYTES);
+            }
+            buffer.extend_from_slice(&wire);
+            Ok(wire.len())
+        });
+        assert_eq!(read.unwrap(), 5);
+        assert_eq!(&data[..], b"hello");
+    }
+    assert_eq!(is_marked, [false, true, true]);
+}
+
+#[tokio::test]
 async fn a_link_goes_on_after_the_peer_has_updated_its_key() {
     let (mut own, mut peer) = pair().await;
     let mut wire = sealed_by(&mut peer, b"old");
