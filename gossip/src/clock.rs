@@ -6,14 +6,14 @@ use core::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     real: Duration,
-    lost: Duration,
+    paused: Duration,
 }
 
 impl Clock {
     pub(crate) fn new(now: Duration) -> Self {
         Self {
             real: now,
-            lost: Duration::ZERO,
+            paused: Duration::ZERO,
         }
     }
 
@@ -24,19 +24,19 @@ impl Clock {
         self.real = self.real.max(now);
         let late = self.real.saturating_sub(expected);
         if late > stall {
-            self.lost += late;
+            self.paused += late;
         }
         late
     }
 
     /// The machine time of the last call.
     pub(crate) fn now(&self) -> Duration {
-        self.real.saturating_sub(self.lost)
+        self.real.saturating_sub(self.paused)
     }
 
     /// Converts a machine time to the driver's time.
     pub(crate) fn to_real(self, machine: Duration) -> Duration {
-        machine.saturating_add(self.lost)
+        machine.saturating_add(self.paused)
     }
 }
 

@@ -116,14 +116,14 @@ fn versioned(bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
 }
 
 pub(crate) fn append(bytes: &mut Vec<u8>, value: &impl bincode::Encode) {
-    bincode::encode_into_writer(value, Behind(bytes), bincode::config::standard())
+    bincode::encode_into_writer(value, VecWriter(bytes), bincode::config::standard())
         .expect("plain fields always encode into memory");
 }
 
 /// Appends to a vector.
-struct Behind<'a>(&'a mut Vec<u8>);
+struct VecWriter<'a>(&'a mut Vec<u8>);
 
-impl bincode::enc::write::Writer for Behind<'_> {
+impl bincode::enc::write::Writer for VecWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
         self.0.extend_from_slice(bytes);
         Ok(())
@@ -139,27 +139,31 @@ pub(crate) fn take<T: bincode::Decode<()>>(rest: &mut &[u8]) -> Result<T, Decode
 }
 
 fn check_header(header: &Header) -> Result<(), DecodeError> {
-    is_address(&header.address)
-        .then_some(())
-        .ok_or(DecodeError::Field("address"))
+    if is_address(&header.address) {
+        Ok(())
+    } else {
+        Err(DecodeError::Field("address"))
+    }
 }
 
 fn check_body(body: &Body) -> Result<(), DecodeError> {
-    let short = |text: &String| text.len() <= MAX_NAME;
-    let (field, holds) = match body {
+    let is_short = |text: &String| text.len() <= MAX_NAME;
+    let (field, is_valid) = match body {
         Body::Join {
             via, name, cluster, ..
         } => (
             "join",
-            via.len() <= MAX_ADDRESS && short(name) && short(cluster),
+            via.len() <= MAX_ADDRESS && is_short(name) && is_short(cluster),
         ),
         Body::JoinAck { via, verdict } => {
-            let names = match verdict {
-                Verdict::Refuse(Refusal::Cluster { joiner, seed }) => short(joiner) && short(seed),
+            let is_verdict_valid = match verdict {
+                Verdict::Refuse(Refusal::Cluster { joiner, seed }) => {
+                    is_short(joiner) && is_short(seed)
+                }
                 Verdict::Accept { part, parts } => part < parts && *parts <= MAX_JOIN_PARTS,
                 Verdict::Refuse(_) => true,
             };
-            ("join answer", via.len() <= MAX_ADDRESS && names)
+            ("join answer", via.len() <= MAX_ADDRESS && is_verdict_valid)
         }
         Body::PingReq { address, .. } => ("address", is_address(address)),
         Body::Stop { client, .. } | Body::Twin { client, .. } => ("client", is_address(client)),
@@ -170,7 +174,7 @@ fn check_body(body: &Body) -> Result<(), DecodeError> {
         ),
         _ => ("", true),
     };
-    if holds {
+    if is_valid {
         Ok(())
     } else {
         Err(DecodeError::Field(field))

@@ -89,7 +89,7 @@ pub struct Config {
     /// A view is published after this time without a change, so that partitions move once instead
     /// of many times.
     pub view_quiet: Duration,
-    /// The latest time for this after the first change.
+    /// A view is published at the latest this long after the first change.
     pub view_latest: Duration,
     /// How long records of dead and departed members (tombstones) are kept, so that old reports
     /// about them are recognized.
@@ -109,7 +109,11 @@ impl Config {
     /// Checks the number of seeds, and that each is a `host:port`.
     pub fn check_seeds(&self, seeds: &[String]) -> Result<(), InvalidMember> {
         let are_valid = seeds.len() <= self.max_seeds && seeds.iter().all(|it| is_address(it));
-        are_valid.then_some(()).ok_or(InvalidMember("seeds"))
+        if are_valid {
+            Ok(())
+        } else {
+            Err(InvalidMember("seeds"))
+        }
     }
 
     /// The preset for nodes in one place or a few nearby ones. A silent host is found in about two

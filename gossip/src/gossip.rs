@@ -155,9 +155,9 @@ pub struct Gossip {
     /// The lag of this node's data thread.
     lag: Duration,
     next_housekeeping: Duration,
-    /// The result of `due`, until the next input, because drivers ask more often than anything
+    /// The next deadline, cached until the next input. Drivers ask for it more often than it
     /// changes.
-    known_due: Cell<Option<Duration>>,
+    cached_deadline: Cell<Option<Duration>>,
 }
 
 impl Gossip {
@@ -191,7 +191,7 @@ impl Gossip {
             leave: None,
             lag: Duration::ZERO,
             next_housekeeping: now + HOUSEKEEPING_INTERVAL,
-            known_due: Cell::new(None),
+            cached_deadline: Cell::new(None),
             context,
         })
     }
@@ -229,7 +229,7 @@ impl Gossip {
         self.recall.due(context);
         self.dissemination.due(context, &self.probes.targets.recent);
         view::due(context);
-        self.housekeeping_due();
+        self.expire_tombstones();
     }
 
     /// A connection to this address was refused, so no process listens there.
@@ -340,7 +340,7 @@ impl Gossip {
 
     /// When to call `handle_timeout`, unless there is an input before.
     pub fn next_deadline(&self) -> Duration {
-        self.clock.to_real(self.due())
+        self.clock.to_real(self.deadline())
     }
 
     /// This node's id.
@@ -400,13 +400,13 @@ impl Gossip {
     }
 
     fn enter(&mut self, now: Duration) {
-        let due = self.due();
-        self.known_due.set(None);
+        let due = self.deadline();
+        self.cached_deadline.set(None);
         let context = &mut self.context;
         let late = self.clock.advance(now, due, context.config.stall);
         context.now = self.clock.now();
         if late > context.config.stall / 2 {
-            context.health.worse();
+            context.health.degrade();
         }
         if late > context.config.stall {
             context.stats.stalls += 1;
@@ -414,13 +414,16 @@ impl Gossip {
         }
     }
 
-    fn due(&self) -> Duration {
-        let due = self.known_due.get().unwrap_or_else(|| self.find_due());
-        self.known_due.set(Some(due));
-        due
+    fn deadline(&self) -> Duration {
+        let deadline = self
+            .cached_deadline
+            .get()
+            .unwrap_or_else(|| self.earliest_deadline());
+        self.cached_deadline.set(Some(deadline));
+        deadline
     }
 
-    fn find_due(&self) -> Duration {
+    fn earliest_deadline(&self) -> Duration {
         if let Some(leave) = &self.leave {
             return leave.deadline();
         }
@@ -450,17 +453,17 @@ impl Gossip {
             .unwrap_or(Duration::MAX)
     }
 
-    fn housekeeping_due(&mut self) {
+    fn expire_tombstones(&mut self) {
         let context = &mut self.context;
         if context.now < self.next_housekeeping {
             return;
         }
         self.next_housekeeping = context.now + HOUSEKEEPING_INTERVAL;
-        let gone = context.table.expire(context.now, &context.config);
-        for &id in gone.iter() {
+        let expired = context.table.expire(context.now, &context.config);
+        for &id in expired.iter() {
             context.rumors.remove(id);
         }
-        if !gone.is_empty() {
+        if !expired.is_empty() {
             context.members_changed();
         }
     }

@@ -14,11 +14,11 @@ impl Health {
         Self { score: 0, worst }
     }
 
-    pub(crate) fn better(&mut self) {
+    pub(crate) fn improve(&mut self) {
         self.score = self.score.saturating_sub(1);
     }
 
-    pub(crate) fn worse(&mut self) {
+    pub(crate) fn degrade(&mut self) {
         self.score = (self.score + 1).min(self.worst);
     }
 

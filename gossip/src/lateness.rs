@@ -11,12 +11,12 @@ use crate::id::NodeId;
 use crate::timers::LATENESS_FADES_AFTER;
 
 /// The longest delay decreases by this fraction with each answer.
-const FADING: u32 = 128;
+const SLOW_DECAY: u32 = 128;
 /// The longest delay decreases by this fraction if no answer was late for [`LATENESS_FADES_AFTER`].
 /// An interruption makes answers late once, but a network that loses packets does so repeatedly.
-const FADING_AFTER_ONE: u32 = 8;
+const FAST_DECAY: u32 = 8;
 /// An answer is late if it took at least this fraction of the longest delay.
-const LATE: u32 = 16;
+const LATE_FRACTION: u32 = 16;
 
 /// The longest recent delay of an answer, and the longest one of all other members. So one slow
 /// member does not make this node more patient with the others.
@@ -30,27 +30,31 @@ pub(crate) struct Lateness {
 
 impl Lateness {
     /// Adds the delay of an answer that has just arrived.
-    pub(crate) fn sample(&mut self, id: NodeId, took: Duration, now: Duration) {
-        let again = now <= self.late_at + LATENESS_FADES_AFTER;
-        let fading = if again { FADING } else { FADING_AFTER_ONE };
-        self.others -= self.others / fading;
+    pub(crate) fn sample(&mut self, id: NodeId, delay: Duration, now: Duration) {
+        let was_recently_late = now <= self.late_at + LATENESS_FADES_AFTER;
+        let decay = if was_recently_late {
+            SLOW_DECAY
+        } else {
+            FAST_DECAY
+        };
+        self.others -= self.others / decay;
         let Some((worst, longest)) = &mut self.worst else {
-            self.worst = Some((id, took));
+            self.worst = Some((id, delay));
             return;
         };
 
-        *longest -= *longest / fading;
-        if took * LATE >= *longest {
+        *longest -= *longest / decay;
+        if delay * LATE_FRACTION >= *longest {
             self.late_at = now;
         }
 
         if *worst == id {
-            *longest = took.max(*longest);
+            *longest = delay.max(*longest);
         } else {
-            self.others = self.others.max(took.min(*longest));
-            if took > *longest {
+            self.others = self.others.max(delay.min(*longest));
+            if delay > *longest {
                 *worst = id;
-                *longest = took;
+                *longest = delay;
             }
         }
     }
@@ -91,9 +95,9 @@ mod tests {
     fn answers(lateness: &mut Lateness, from: u64, seconds: u64, long: Duration) -> Duration {
         let members = [1, 2].map(|byte| NodeId([byte; 16]));
         for nth in 0..4 * seconds {
-            let took = if nth % 16 < 2 { long } else { ms(1) };
+            let delay = if nth % 16 < 2 { long } else { ms(1) };
             let now = ms(1000 * from + 250 * nth);
-            lateness.sample(members[nth as usize % 2], took, now);
+            lateness.sample(members[nth as usize % 2], delay, now);
         }
         members.map(|id| lateness.of(id)).into_iter().max().unwrap()
     }

@@ -116,7 +116,8 @@ impl Member {
     /// Whether it supports a version of the link protocol from the oldest to the newest of these.
     pub fn supports_any(&self, versions: Versions) -> bool {
         let (oldest, newest) = versions;
-        self.versions.0 <= newest && oldest <= self.versions.1
+        let (own_oldest, own_newest) = self.versions;
+        own_oldest <= newest && oldest <= own_newest
     }
 
     /// Merges another record with the same id. Returns whether anything except the age has changed.
@@ -195,6 +196,7 @@ impl Member {
             ("link", &self.link),
         ];
         let wrong_address = addresses.iter().find(|(_, address)| !is_address(address));
+        let (oldest, newest) = self.versions;
         let tests = [
             ("name", is_name(&self.name)),
             ("epoch", self.epoch <= MAX_EPOCH),
@@ -207,7 +209,7 @@ impl Member {
                 self.accusers.is_empty() || self.state == State::Suspect,
             ),
             ("age", self.age.is_zero() || !self.is_live()),
-            ("versions", self.versions.0 <= self.versions.1),
+            ("versions", oldest <= newest),
             ("fields", self.fields.len() <= MAX_FIELDS),
             ("fields", self.field_bytes() <= MAX_FIELD_BYTES),
         ];

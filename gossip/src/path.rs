@@ -30,13 +30,13 @@ impl Path {
     }
 
     /// How long an answer may take before it is probably lost.
-    pub(crate) fn patience(&self, least: Duration) -> Duration {
-        least.max(self.delay * 2)
+    pub(crate) fn timeout(&self, min_timeout: Duration) -> Duration {
+        min_timeout.max(self.delay * 2)
     }
 
-    pub(crate) fn is_silent(&self, least: Duration, now: Duration) -> bool {
+    pub(crate) fn is_silent(&self, min_timeout: Duration, now: Duration) -> bool {
         self.asked_at
-            .is_some_and(|at| now >= at + self.patience(least))
+            .is_some_and(|at| now >= at + self.timeout(min_timeout))
     }
 
     /// The helper that got through when this node did not.

@@ -21,11 +21,11 @@ const BUCKET_WIDTH: usize = 256 / BUCKETS;
 pub(crate) struct Entry {
     pub(crate) member: Member,
     /// When `member.age` was set.
-    stamped: Duration,
+    age_set_at: Duration,
     /// The hash that the record adds to the digests.
     hash: u64,
     /// Whether the digests contain it: everything but old tombstones.
-    counted: bool,
+    is_in_digest: bool,
     pub(crate) rtt: Rtt,
     pub(crate) path: Path,
     pub(crate) suspicion: Option<Suspicion>,
@@ -50,7 +50,7 @@ pub(crate) struct Entry {
 
 /// The previous values of a changed record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Before {
+pub(crate) struct Previous {
     pub(crate) nonce: u64,
     incarnation: u64,
     pub(crate) state: State,
@@ -68,7 +68,7 @@ pub(crate) enum Merge {
     Outdated,
     Full,
     /// The previous values, unless the record is new.
-    Changed(Option<Before>),
+    Changed(Option<Previous>),
 }
 
 /// Records by id.
@@ -148,9 +148,13 @@ impl Table {
 
     /// Other members that can be reached at this gossip or link address.
     pub(crate) fn at_address(&self, address: &str) -> Vec<NodeId> {
-        let here = |member: &Member| member.gossip == address || member.link == address;
-        let is_there = |id: &NodeId| self.entries.get(id).is_some_and(|it| here(&it.member));
-        self.others().filter(is_there).collect()
+        let has_address = |member: &Member| member.gossip == address || member.link == address;
+        let is_at_address = |id: &NodeId| {
+            self.entries
+                .get(id)
+                .is_some_and(|it| has_address(&it.member))
+        };
+        self.others().filter(is_at_address).collect()
     }
 
     /// Whether the member's address has refused a connection, and no packet has arrived from it
@@ -173,7 +177,7 @@ impl Table {
         last.0[0] = (bucket * BUCKET_WIDTH + BUCKET_WIDTH - 1) as u8;
         let entries = self.entries.range(first..=last).map(|(_, entry)| entry);
         entries
-            .filter(|entry| entry.counted)
+            .filter(|entry| entry.is_in_digest)
             .map(move |entry| entry.aged(now))
     }
 
@@ -182,7 +186,7 @@ impl Table {
         self.dead
             .iter()
             .filter_map(|id| self.entries.get(id))
-            .filter(|it| !it.counted)
+            .filter(|it| !it.is_in_digest)
             .map(move |it| it.aged(now))
     }
 
@@ -195,14 +199,14 @@ impl Table {
         };
 
         let mut before = entry.before();
-        let old_hash = if entry.counted { entry.hash } else { 0 };
+        let old_hash = if entry.is_in_digest { entry.hash } else { 0 };
         entry.member.age = entry.age(now);
-        entry.stamped = now;
+        entry.age_set_at = now;
 
         let has_moved = entry.member.gossip != record.gossip;
         assert_eq!(entry.member.id, id, "an entry is stored under its id");
         if !entry.member.merge(record) {
-            return if entry.counted || entry.member.has_same_content(record) {
+            return if entry.is_in_digest || entry.member.has_same_content(record) {
                 Merge::Nothing
             } else {
                 Merge::Outdated
@@ -226,11 +230,11 @@ impl Table {
             entry.path = Path::default();
         }
 
-        entry.counted = true;
+        entry.is_in_digest = true;
         entry.hash = hash(&entry.member);
         let change = old_hash ^ entry.hash;
         self.toggle(id, change);
-        self.sort_in(id);
+        self.update_indexes(id);
         Merge::Changed(Some(before))
     }
 
@@ -249,8 +253,8 @@ impl Table {
                 continue;
             };
             let age = entry.age(now);
-            if age >= config.tombstone_spread && entry.counted {
-                entry.counted = false;
+            if age >= config.tombstone_spread && entry.is_in_digest {
+                entry.is_in_digest = false;
                 let old_hash = entry.hash;
                 self.toggle(id, old_hash);
             }
@@ -271,12 +275,12 @@ impl Table {
             return Merge::Full;
         }
         let mut entry = Entry::new(record.clone(), now);
-        entry.counted = record.is_live() || record.age < config.tombstone_spread;
-        if entry.counted {
+        entry.is_in_digest = record.is_live() || record.age < config.tombstone_spread;
+        if entry.is_in_digest {
             self.toggle(record.id, entry.hash);
         }
         self.entries.insert(record.id, entry);
-        self.sort_in(record.id);
+        self.update_indexes(record.id);
         Merge::Changed(None)
     }
 
@@ -295,10 +299,10 @@ impl Table {
 
     fn remove(&mut self, id: NodeId) {
         if let Some(entry) = self.entries.remove(&id) {
-            if entry.counted {
+            if entry.is_in_digest {
                 self.toggle(id, entry.hash);
             }
-            self.sort_in(id);
+            self.update_indexes(id);
         }
     }
 
@@ -306,10 +310,10 @@ impl Table {
         self.buckets[bucket_of(id)] ^= hash;
     }
 
-    fn sort_in(&mut self, id: NodeId) {
+    fn update_indexes(&mut self, id: NodeId) {
         let state = self.entries.get(&id).map(|entry| entry.member.state);
-        let lives = matches!(state, Some(State::Alive | State::Suspect));
-        match (self.live.binary_search(&id), lives) {
+        let is_live = matches!(state, Some(State::Alive | State::Suspect));
+        match (self.live.binary_search(&id), is_live) {
             (Err(index), true) => self.live.insert(index, id),
             (Ok(index), false) => {
                 self.live.remove(index);
@@ -317,16 +321,17 @@ impl Table {
             (Ok(_), true) | (Err(_), false) => {}
         }
 
-        let mut keep = |set: fn(&mut Self) -> &mut BTreeSet<NodeId>, holds: bool| {
-            let set = set(self);
-            if holds {
-                set.insert(id)
-            } else {
-                set.remove(&id)
-            }
-        };
-        keep(|table| &mut table.suspects, state == Some(State::Suspect));
-        keep(|table| &mut table.dead, state == Some(State::Dead));
+        if state == Some(State::Suspect) {
+            self.suspects.insert(id);
+        } else {
+            self.suspects.remove(&id);
+        }
+
+        if state == Some(State::Dead) {
+            self.dead.insert(id);
+        } else {
+            self.dead.remove(&id);
+        }
     }
 }
 
@@ -336,8 +341,8 @@ impl Entry {
             hash: hash(&member),
             suspicion: (member.state == State::Suspect).then(|| Suspicion::new(now)),
             member,
-            stamped: now,
-            counted: true,
+            age_set_at: now,
+            is_in_digest: true,
             rtt: Rtt::default(),
             path: Path::default(),
             refuses: false,
@@ -353,14 +358,23 @@ impl Entry {
 
     /// A suspicion ends with the incarnation that it is about. Returns when the member was first
     /// probed in vain, if it has just refuted.
-    fn update_suspicion(&mut self, before: Before, now: Duration) -> Option<Duration> {
-        let suspect = self.member.state == State::Suspect;
-        let same = before.incarnation == self.member.incarnation;
-        let ended = self.suspicion.take_if(|_| !suspect || !same);
-        if suspect {
+    fn update_suspicion(&mut self, before: Previous, now: Duration) -> Option<Duration> {
+        let is_suspect = self.member.state == State::Suspect;
+        let continues = is_suspect && before.incarnation == self.member.incarnation;
+        let ended = if continues {
+            None
+        } else {
+            self.suspicion.take()
+        };
+        if is_suspect {
             self.suspicion.get_or_insert_with(|| Suspicion::new(now));
         }
-        ended.filter(|_| self.member.is_live())?.probed_at
+
+        if !self.member.is_live() {
+            return None;
+        }
+
+        ended?.probed_at
     }
 
     /// How long the member has been dead or has left.
@@ -370,7 +384,7 @@ impl Entry {
         }
         self.member
             .age
-            .saturating_add(now.saturating_sub(self.stamped))
+            .saturating_add(now.saturating_sub(self.age_set_at))
     }
 
     /// The record with its current age, in whole seconds, as it is sent to others.
@@ -381,8 +395,8 @@ impl Entry {
         }
     }
 
-    fn before(&self) -> Before {
-        Before {
+    fn before(&self) -> Previous {
+        Previous {
             nonce: self.member.nonce,
             incarnation: self.member.incarnation,
             state: self.member.state,

@@ -24,7 +24,7 @@ pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a node whose only seed is itself waits for other nodes before it starts alone.
-pub(crate) const OWN_SEED_PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const OWN_SEED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A leaving node notifies a member again if that member has not confirmed within this time.
 pub(crate) const LEAVE_RETRY: Duration = Duration::from_millis(100);
@@ -69,7 +69,7 @@ pub(crate) const FIRST_ADDRESS_TRIAL: Duration = Duration::from_secs(3);
 pub(crate) const ADDRESS_TRIAL: Duration = Duration::from_secs(10);
 
 /// After an answer at an address on trial, a joining node waits this long before it starts alone.
-pub(crate) const ADDRESS_TRIAL_PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const ADDRESS_TRIAL_JOIN_DELAY: Duration = Duration::from_secs(2);
 
 // Probes and suspicions
 

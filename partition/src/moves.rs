@@ -24,7 +24,9 @@ pub fn moves(old: &Table, new: &Table) -> Moves {
         if from != to {
             moves.partitions.push(partition);
             let forced = new.index_of(from).is_none() || old.index_of(to).is_none();
-            moves.minimum += usize::from(forced);
+            if forced {
+                moves.minimum += 1;
+            }
         }
     }
     moves

@@ -48,7 +48,7 @@ pub(crate) struct Ring {
 /// The candidates of one partition, found one by one.
 pub(crate) struct Walk {
     position: u64,
-    met: Vec<u16>,
+    visited: Vec<u16>,
 }
 
 /// A point of a member on the ring.
@@ -82,19 +82,19 @@ impl Walk {
     pub(crate) fn from(position: u64) -> Self {
         Self {
             position,
-            met: Vec::new(),
+            visited: Vec::new(),
         }
     }
 
     /// The next member that the walk has not met yet, until it has met all of them.
     pub(crate) fn next(&mut self, ring: &Ring) -> Option<u16> {
         let mut points_left = ring.ring.len();
-        while self.met.len() < ring.members && points_left > 0 {
+        while self.visited.len() < ring.members && points_left > 0 {
             let point = ring.ring.get(&Position(self.position))?;
             self.position = point.at.wrapping_add(1);
             points_left -= 1;
-            if !self.met.contains(&point.member) {
-                self.met.push(point.member);
+            if !self.visited.contains(&point.member) {
+                self.visited.push(point.member);
                 return Some(point.member);
             }
         }
@@ -102,8 +102,8 @@ impl Walk {
     }
 
     /// The members met so far, in order.
-    pub(crate) fn met(&self) -> &[u16] {
-        &self.met
+    pub(crate) fn visited(&self) -> &[u16] {
+        &self.visited
     }
 }
 
@@ -174,9 +174,9 @@ mod tests {
     fn a_walk_meets_every_member_once() {
         let ring = Ring::new(&members(20));
         for position in [0, 1 << 40, u64::MAX] {
-            let mut met = order(&ring, position);
-            met.sort_unstable();
-            assert_eq!(met, (0..20).collect::<Vec<_>>());
+            let mut visited = order(&ring, position);
+            visited.sort_unstable();
+            assert_eq!(visited, (0..20).collect::<Vec<_>>());
         }
     }
 

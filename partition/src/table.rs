@@ -64,12 +64,15 @@ impl Table {
         let mut walks: Vec<Walk> = Partition::all()
             .map(|it| Walk::from(hash::of_partition(it.get())))
             .collect();
-        let held = assign(&ring, &limits(&members), &mut walks);
-        let loads = held.iter().map(|held| held.len() as u32).collect();
+        let accepted = assign(&ring, &limits(&members), &mut walks);
+        let loads = accepted
+            .iter()
+            .map(|accepted| accepted.len() as u32)
+            .collect();
         let mut rows = vec![[NO_MEMBER; OWNERS]; walks.len()];
-        for (owner, held) in (0..).zip(&held) {
-            for asked in held.iter() {
-                let index = usize::from(asked.partition);
+        for (owner, accepted) in (0..).zip(&accepted) {
+            for proposal in accepted.iter() {
+                let index = usize::from(proposal.partition);
                 rows[index] = row(owner, &mut walks[index], &ring);
             }
         }
@@ -180,34 +183,35 @@ fn limits(members: &[Member]) -> Vec<usize> {
 
 /// Finds an owner for every partition. Leaves each walk just behind its owner.
 fn assign(ring: &Ring, limits: &[usize], walks: &mut [Walk]) -> Vec<BinaryHeap<Proposal>> {
-    let mut held: Vec<BinaryHeap<Proposal>> = limits.iter().map(|_| BinaryHeap::new()).collect();
+    let mut accepted: Vec<BinaryHeap<Proposal>> =
+        limits.iter().map(|_| BinaryHeap::new()).collect();
     for partition in 0..PARTITIONS {
-        let mut asking = Some(partition);
-        while let Some(partition) = asking {
+        let mut unassigned = Some(partition);
+        while let Some(partition) = unassigned {
             let walk = &mut walks[usize::from(partition)];
-            let rank = walk.met().len() as u16;
+            let rank = walk.visited().len() as u16;
             let candidate = walk
                 .next(ring)
                 .expect("the limits leave room for every partition");
             let candidate = usize::from(candidate);
-            held[candidate].push(Proposal { rank, partition });
-            let full = held[candidate].len() > limits[candidate];
-            asking = if full {
-                held[candidate].pop().map(|asked| asked.partition)
+            accepted[candidate].push(Proposal { rank, partition });
+            let full = accepted[candidate].len() > limits[candidate];
+            unassigned = if full {
+                accepted[candidate].pop().map(|proposal| proposal.partition)
             } else {
                 None
             };
         }
     }
-    held
+    accepted
 }
 
 /// The row of a partition: its owner, then its candidates in order without the owner.
 fn row(owner: u16, walk: &mut Walk, ring: &Ring) -> [u16; OWNERS] {
-    while walk.met().len() < OWNERS && walk.next(ring).is_some() {}
+    while walk.visited().len() < OWNERS && walk.next(ring).is_some() {}
     let mut row = [NO_MEMBER; OWNERS];
     row[0] = owner;
-    let others = walk.met().iter().filter(|&&member| member != owner);
+    let others = walk.visited().iter().filter(|&&member| member != owner);
     for (slot, &member) in row[1..].iter_mut().zip(others) {
         *slot = member;
     }

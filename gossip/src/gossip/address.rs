@@ -41,7 +41,8 @@ pub(super) struct AddressTrials {
 
 #[derive(Debug)]
 struct Candidate {
-    /// The number of its pings. Those with the current address have the complement.
+    /// The sequence number of the pings from this address. The pings from the current address have
+    /// its bitwise complement.
     seq: u32,
     /// The first and the last of its answers, without a silence between them.
     answered: Option<(Duration, Duration)>,
@@ -68,22 +69,23 @@ impl Gossip {
         let is_reached = trials
             .reached_at
             .is_some_and(|at| context.now < at + TRY_ADDRESSES_AFTER);
-        if is_assigned && is_reached || self.leave.is_some() || self.conflict.lost {
+        let is_stopping = self.leave.is_some() || self.conflict.lost;
+        if (is_assigned && is_reached) || is_stopping {
             return false;
         }
 
         let current = ip_of(&context.me().gossip);
-        let other = |to| route(to).filter(|ip| Some(*ip) != current && !ip.is_loopback());
+        let other_ip = |to| route(to).filter(|ip| Some(*ip) != current && !ip.is_loopback());
         let peers = trials.peers(context, self.join.addresses());
         let routes = peers
             .iter()
-            .filter_map(|&peer| Some((peer, other(Some(peer))?)));
+            .filter_map(|&peer| Some((peer, other_ip(Some(peer))?)));
         // A peer on this host reaches all its addresses.
         let mut routes = routes.filter(|(peer, ip)| peer.ip() != *ip);
         let next = if is_assigned {
             trials.winner()
         } else {
-            routes.next().map(|(_, ip)| ip).or_else(|| other(None))
+            routes.next().map(|(_, ip)| ip).or_else(|| other_ip(None))
         };
         let Some(ip) = next else {
             for (peer, ip) in routes {
@@ -104,17 +106,18 @@ impl AddressTrials {
     pub(super) fn receive(&mut self, context: &Context, header: &Header, body: &Body) -> bool {
         let now = context.now;
         match *body {
-            Body::Ack { .. } | Body::JoinAck { .. } => self.reached(context, header),
+            Body::Ack { .. } | Body::JoinAck { .. } => self.note_answer(context, header),
             Body::WrongTarget { seq } if self.candidates.values().any(|it| it.seq == !seq) => {
                 self.reached_at = Some(now);
                 self.candidates.clear();
             }
             Body::WrongTarget { seq } => {
                 if let Some(candidate) = self.candidates.values_mut().find(|it| it.seq == seq) {
-                    let recent = candidate
-                        .answered
-                        .filter(|(_, last)| now < *last + TRY_ADDRESSES_AFTER);
-                    candidate.answered = Some((recent.map_or(now, |(first, _)| first), now));
+                    let first = match candidate.answered {
+                        Some((first, last)) if now < last + TRY_ADDRESSES_AFTER => first,
+                        _ => now,
+                    };
+                    candidate.answered = Some((first, now));
                     return true;
                 }
             }
@@ -132,7 +135,7 @@ impl AddressTrials {
         }
     }
 
-    fn reached(&mut self, context: &Context, header: &Header) {
+    fn note_answer(&mut self, context: &Context, header: &Header) {
         let is_own = |ip: IpAddr| {
             ip.is_loopback()
                 || Some(ip) == ip_of(&context.me().gossip)
@@ -156,19 +159,23 @@ impl AddressTrials {
         let mut peers = Vec::new();
         for mut group in [seeds, members, self.joiners.clone().into()] {
             group.retain(|peer| !peers.contains(peer));
-            peers.extend_from_slice(group.partial_shuffle(&mut context.rng, PEERS).0);
+            let (chosen, _) = group.partial_shuffle(&mut context.rng, PEERS);
+            peers.extend_from_slice(chosen);
         }
         peers
     }
 
     fn winner(&self) -> Option<IpAddr> {
-        let needed = self
-            .reached_at
-            .map_or(FIRST_ADDRESS_TRIAL, |_| ADDRESS_TRIAL);
+        let needed = if self.reached_at.is_some() {
+            ADDRESS_TRIAL
+        } else {
+            FIRST_ADDRESS_TRIAL
+        };
         let has_won = |(first, last): (Duration, Duration)| last >= first + needed;
         self.candidates
             .iter()
-            .find_map(|(&ip, it)| it.answered.is_some_and(has_won).then_some(ip))
+            .find(|(_, candidate)| candidate.answered.is_some_and(has_won))
+            .map(|(&ip, _)| ip)
     }
 
     fn ping(&mut self, context: &mut Context, peer: SocketAddr, ip: IpAddr) {
@@ -181,7 +188,10 @@ impl AddressTrials {
             answered: None,
         });
         let current = context.me().gossip.clone();
-        for (address, seq) in [(at(ip, &current), candidate.seq), (current, !candidate.seq)] {
+        for (address, seq) in [
+            (with_ip(ip, &current), candidate.seq),
+            (current, !candidate.seq),
+        ] {
             let target = NOBODY;
             let nonce = 0;
             let body = Body::Ping { seq, target, nonce };
@@ -197,7 +207,7 @@ impl AddressTrials {
 fn move_to(context: &mut Context, ip: IpAddr, peers: &[SocketAddr]) {
     context.amend(|me| {
         for address in [&mut me.client, &mut me.gossip, &mut me.link] {
-            *address = at(ip, address);
+            *address = with_ip(ip, address);
         }
     });
     // Rounds of gossip would miss peers that are dead or unknown by now.
@@ -213,7 +223,7 @@ fn ip_of(address: &str) -> Option<IpAddr> {
 }
 
 /// The port of `address` at another IP address.
-fn at(ip: IpAddr, address: &str) -> String {
+fn with_ip(ip: IpAddr, address: &str) -> String {
     let port = address.rsplit(':').next().and_then(|it| it.parse().ok());
     SocketAddr::new(ip, port.expect("the own record was checked")).to_string()
 }

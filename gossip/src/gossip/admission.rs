@@ -48,7 +48,7 @@ impl Admission {
 }
 
 /// Why a node cannot join, if it cannot.
-pub(super) fn objection(
+pub(super) fn refusal_reason(
     context: &Context,
     version: u8,
     cluster: &str,

@@ -13,18 +13,26 @@ use crate::packet::{Body, Outcome, Packet};
 use crate::role::Standby;
 use crate::timers::{BROKEN_LINK_GRACE, UNLINKED_DIALED_FOR};
 
-/// The peers with broken links, by nonce, and when their first and last packets since have arrived.
+/// The peers with broken links, by nonce. The value is `None` until a packet of the peer arrives.
 #[derive(Debug, Default)]
-pub(super) struct Broken(BTreeMap<u64, Option<(Duration, Duration)>>);
+pub(super) struct Broken(BTreeMap<u64, Option<Heard>>);
+
+/// When packets of a peer have arrived since its link broke.
+#[derive(Clone, Copy, Debug)]
+struct Heard {
+    first: Duration,
+    last: Duration,
+}
 
 impl Broken {
-    /// Notes a packet. Returns what counts of it.
+    /// Notes the arrival of a packet. Returns the part of it to process, or `None` to ignore it.
     pub(super) fn filter(&mut self, context: &Context, mut packet: Packet) -> Option<Packet> {
         let from = packet.header.from;
         let nonce = packet.header.nonce;
         let now = context.now;
         if let Some(heard) = self.0.get_mut(&nonce) {
-            *heard = Some((heard.map_or(now, |it| it.0), now));
+            let first = heard.map_or(now, |it| it.first);
+            *heard = Some(Heard { first, last: now });
         }
         if !self.is_ignored(nonce, now) || matches!(packet.body, Body::Leave | Body::LeaveAck) {
             return Some(packet);
@@ -37,14 +45,15 @@ impl Broken {
             .chain(entry.map(|it| &it.member))
             .filter(|it| it.nonce == nonce)
             .max_by_key(|it| it.claim());
-        // A node that has found the fault at its own end withdraws, and stays a member. But it does
-        // not yield to one whose data thread hangs.
-        match (
-            latest.is_some_and(is_unreachable),
-            is_unreachable(context.me()),
-        ) {
+        let is_sender_unreachable = latest.is_some_and(is_unreachable);
+        let is_self_unreachable = is_unreachable(context.me());
+
+        // A node that has found the fault at its own end withdraws, and stays a member. So its
+        // packets count, and it listens to its peers, except to one whose data thread hangs.
+        match (is_sender_unreachable, is_self_unreachable) {
             (false, true) if entry.is_none_or(|it| it.lag < BROKEN_LINK_GRACE) => {}
-            // It must not keep two sites together that have no links either.
+            // Drop the sender's reports about third nodes. They could keep two sites in one mesh,
+            // although these have no links to each other either.
             (true, false) => {
                 packet
                     .records
@@ -59,10 +68,11 @@ impl Broken {
         Some(packet)
     }
 
-    /// Whether its grace is over. A link that works in one direction is then no sign of life.
+    /// Whether the grace period of a peer with a broken link is over. A link that works in one
+    /// direction is then no sign of life.
     pub(super) fn is_ignored(&self, nonce: u64, now: Duration) -> bool {
         let heard = self.0.get(&nonce).copied().flatten();
-        heard.is_some_and(|(first, _)| now >= first + BROKEN_LINK_GRACE)
+        heard.is_some_and(|heard| now >= heard.first + BROKEN_LINK_GRACE)
     }
 }
 
@@ -82,17 +92,20 @@ impl Gossip {
         let mut pinged = Vec::new();
         for member in self.context.table.entries().map(|it| &it.member) {
             let heard = before.get(&member.nonce);
-            // A first answer starts the grace, and a later one ends a death without delay.
+            // Ping a peer whose link has just broken, so that its answer starts the grace period.
+            // Also ping one whose link works again, so that it can refute its death at once.
             let is_due = if nonces.contains(&member.nonce) {
                 heard.is_none() && member.state == State::Alive
             } else {
                 heard.is_some_and(Option::is_some) && member.state != State::Left
             };
-            pinged.extend(is_due.then_some((member.id, member.nonce)));
+            if is_due {
+                pinged.push((member.id, member.nonce));
+            }
         }
 
-        let kept = nonces.iter().map(|it| (*it, before.remove(it).flatten()));
-        self.broken.0 = kept.collect();
+        let broken = nonces.iter().map(|it| (*it, before.remove(it).flatten()));
+        self.broken.0 = broken.collect();
         for (target, nonce) in pinged {
             let seq = self.context.next_seq();
             self.context
@@ -103,14 +116,14 @@ impl Gossip {
     /// The processes whose packets keep arriving although their links are broken. They must be
     /// dialed even if they count as dead, because only a link brings them back.
     pub fn unlinked(&self) -> BTreeSet<u64> {
-        let is_heard = |(first, last)| {
+        let is_heard = |Heard { first, last }| {
             last >= first + BROKEN_LINK_GRACE && self.context.now < last + UNLINKED_DIALED_FOR
         };
         self.broken
             .0
             .iter()
-            .filter(|it| it.1.is_some_and(is_heard))
-            .map(|it| *it.0)
+            .filter(|(_, heard)| heard.is_some_and(is_heard))
+            .map(|(nonce, _)| *nonce)
             .collect()
     }
 }

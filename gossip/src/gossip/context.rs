@@ -41,7 +41,7 @@ pub(super) struct Context {
     /// Whether this node has announced itself to the cluster. Until then it claims nothing, because
     /// an older process with its name may still be alive.
     pub(super) announced: bool,
-    /// Whether it has started without the answer of a seed, and still has none.
+    /// Whether this node has started without an answer from a seed, and still has none.
     pub(super) lacks_seed: bool,
     pub(super) table: Table,
     pub(super) rumors: Rumors,

@@ -33,9 +33,13 @@ impl Deafness {
 
     pub(super) fn review(&mut self, context: &mut Context) {
         let now = context.now;
-        let since = self.since.unwrap_or(context.now);
-        self.since = context.links.is_any_working(now).then_some(since);
-        if self.since.is_some() && now >= since + DEAF_AFTER && !context.me().is_deaf() {
+        if !context.links.is_any_working(now) {
+            self.since = None;
+            return;
+        }
+
+        let since = *self.since.get_or_insert(now);
+        if now >= since + DEAF_AFTER && !context.me().is_deaf() {
             context.amend(|me| _ = me.fields.insert(FIELD, Vec::new()));
         }
     }

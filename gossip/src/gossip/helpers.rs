@@ -61,7 +61,7 @@ impl Helpers {
         // A member that has handed everything off is expected to stop.
         let target = context.table.get(self.target).map(|entry| &entry.member);
         let is_needed = target.is_some_and(|it| it.is_live() && !it.has_handed_off());
-        // Its accuser has already searched.
+        // If the target is suspect and refuses connections, its accuser has already searched.
         let table = &context.table;
         let has_crashed = table.refuses(self.target) && table.suspects().contains(&self.target);
         let chosen = if is_needed && !has_crashed && !self.first.is_empty() {
@@ -77,8 +77,12 @@ impl Helpers {
 
     /// Notes a result. Returns `false` if the helper was not asked.
     pub(super) fn answered(&mut self, helper: NodeId, outcome: Outcome) -> bool {
-        let result = self.results.get_mut(&helper);
-        result.map(|result| *result = Some(outcome)).is_some()
+        let Some(result) = self.results.get_mut(&helper) else {
+            return false;
+        };
+
+        *result = Some(outcome);
+        true
     }
 
     /// Whether one of the first helpers has not answered. None was asked if the target's record
@@ -94,7 +98,8 @@ impl Helpers {
         let confirms = |it: Outcome| it != Outcome::Nack { healthy: false };
         self.results
             .iter()
-            .filter_map(move |(&id, result)| result.is_some_and(confirms).then_some(id))
+            .filter(move |(_, result)| result.is_some_and(confirms))
+            .map(|(&id, _)| id)
     }
 
     pub(super) fn any_was_refused(&self) -> bool {
@@ -105,17 +110,20 @@ impl Helpers {
     /// to ask. If a helper got through before, only its result counts.
     pub(super) fn confirm_refusal(&self, context: &Context) -> bool {
         let refuses = |&id: &NodeId| context.table.refuses(id);
-        refuses(&self.target)
-            && match context.helper_for(self.target) {
-                Some(helper) => self.was_refused(helper),
-                None => self.any_was_refused() || self.results.keys().all(refuses),
-            }
+        if !refuses(&self.target) {
+            return false;
+        }
+
+        match context.helper_for(self.target) {
+            Some(helper) => self.was_refused(helper),
+            None => self.any_was_refused() || self.results.keys().all(refuses),
+        }
     }
 
     /// Whether no member is left that could get through.
     pub(super) fn all_were_refused(&self, context: &Context) -> bool {
-        let is_over = |&id: &NodeId| self.was_refused(id) || !context.reaches(id);
-        self.has_searched && self.results.keys().all(is_over)
+        let cannot_help = |&id: &NodeId| self.was_refused(id) || !context.reaches(id);
+        self.has_searched && self.results.keys().all(cannot_help)
     }
 
     fn was_refused(&self, helper: NodeId) -> bool {
@@ -124,8 +132,10 @@ impl Helpers {
     }
 
     fn ask(&mut self, context: &mut Context, helper: NodeId, load: usize) {
-        let entry = context.table.get(self.target);
-        let Some(entry) = entry.filter(|_| !self.results.contains_key(&helper)) else {
+        if self.results.contains_key(&helper) {
+            return;
+        }
+        let Some(entry) = context.table.get(self.target) else {
             return;
         };
         let body = Body::PingReq {

@@ -80,7 +80,8 @@ impl IndirectProbes {
         let now = context.now;
         let healthy = context.health.is_good();
         for probe in self.waiting.values_mut() {
-            if probe.nack_at.take_if(|at| *at <= now).is_some() {
+            if probe.nack_at.is_some_and(|at| at <= now) {
+                probe.nack_at = None;
                 probe.reply(context, Outcome::Nack { healthy });
             }
         }
@@ -133,14 +134,14 @@ impl IndirectProbes {
         &mut self,
         context: &mut Context,
         outcome: Outcome,
-        which: impl Fn(&mut Context, &Probe) -> bool,
+        should_end: impl Fn(&mut Context, &Probe) -> bool,
     ) {
         self.waiting.retain(|_, probe| {
-            let over = which(context, probe);
-            if over {
+            let has_ended = should_end(context, probe);
+            if has_ended {
                 probe.reply(context, outcome);
             }
-            !over
+            !has_ended
         });
     }
 }

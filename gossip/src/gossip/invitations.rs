@@ -54,7 +54,7 @@ impl Invitations {
         self.next = now + context.config.reconnect_pace;
         self.planned
             .retain(|id, _| invitation(context, *id).is_some());
-        let Some((&id, at)) = self.planned.iter_mut().min_by_key(|it| *it.1) else {
+        let Some((&id, at)) = self.planned.iter_mut().min_by_key(|(_, at)| **at) else {
             return;
         };
 
@@ -83,8 +83,10 @@ pub(super) fn ticket<'a>(id: NodeId, seeds: impl Iterator<Item = &'a String>) ->
 }
 
 /// Adds a ticket to the last record of this node.
-pub(super) fn leave_ticket(me: &mut Member, ticket: Option<NodeId>) {
-    me.fields.extend(ticket.map(|it| (FIELD, it.0.to_vec())));
+pub(super) fn add_ticket(me: &mut Member, ticket: Option<NodeId>) {
+    if let Some(ticket) = ticket {
+        me.fields.insert(FIELD, ticket.0.to_vec());
+    }
 }
 
 /// The record and the ticket of a member, if it has left recently.
@@ -92,5 +94,9 @@ fn invitation(context: &Context, id: NodeId) -> Option<(&Member, NodeId)> {
     let entry = context.table.get(id)?;
     let ticket = entry.member.fields.get(&FIELD)?[..].try_into().ok()?;
     let is_invited = entry.member.state == State::Left && entry.age(context.now) < INVITED_FOR;
-    (is_invited && !entry.member.is_forgotten()).then_some((&entry.member, NodeId(ticket)))
+    if !is_invited || entry.member.is_forgotten() {
+        return None;
+    }
+
+    Some((&entry.member, NodeId(ticket)))
 }

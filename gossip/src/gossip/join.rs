@@ -15,8 +15,8 @@ use crate::member::{InvalidMember, Member};
 use crate::output::Output;
 use crate::packet::{Body, Header, Refusal};
 use crate::timers::{
-    ADDRESS_TRIAL_PATIENCE, JOIN_RETRY, LOOKUP_INTERVAL, LOOKUP_TIMEOUT, OLDER_PROCESS_RETRY,
-    OWN_SEED_PATIENCE,
+    ADDRESS_TRIAL_JOIN_DELAY, JOIN_RETRY, LOOKUP_INTERVAL, LOOKUP_TIMEOUT, OLDER_PROCESS_RETRY,
+    OWN_SEED_TIMEOUT,
 };
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ struct Seed {
     address: String,
     /// Whether packets are sent to this address. Otherwise it is a name that can stand for several
     /// nodes, so it is looked up, and all its addresses are asked.
-    is_one: bool,
+    is_direct: bool,
     /// Whether it is a name whose first look-up has not ended.
     is_unresolved: bool,
     /// Its address, or the last ones that its name had.
@@ -34,8 +34,8 @@ struct Seed {
     host: Option<(NodeId, String)>,
     /// When its name is looked up again although the host is alive.
     next_lookup: Duration,
-    /// It is asked again although the host is alive.
-    is_doubted: bool,
+    /// Whether the seed is asked again although its host is alive.
+    needs_recheck: bool,
     /// The address belongs to this process.
     is_me: bool,
     /// This process is one of the nodes behind it.
@@ -61,8 +61,9 @@ enum Phase {
 #[derive(Debug)]
 pub(super) struct Join {
     seeds: Vec<Seed>,
-    /// How many seeds were given. The others have contacted this node while it was starting.
-    given: usize,
+    /// How many of the first `seeds` are configured. The others are nodes that have contacted this
+    /// one while it was starting.
+    configured: usize,
     phase: Phase,
     /// The last process that had this node's name.
     older: Option<Member>,
@@ -74,8 +75,11 @@ impl Join {
         let now = context.now;
         config.check_seeds(&seeds)?;
 
-        let seeds: Vec<_> = seeds.into_iter().map(|it| Seed::given(it, now)).collect();
-        let patience = if seeds.is_empty() {
+        let seeds: Vec<_> = seeds
+            .into_iter()
+            .map(|it| Seed::configured(it, now))
+            .collect();
+        let timeout = if seeds.is_empty() {
             Duration::ZERO
         } else if seeds.iter().any(|seed| seed.is_unresolved) {
             LOOKUP_TIMEOUT.max(config.join_patience)
@@ -83,10 +87,10 @@ impl Join {
             config.join_patience
         };
         Ok(Self {
-            given: seeds.len(),
+            configured: seeds.len(),
             seeds,
             phase: Phase::Asking {
-                until: now + patience,
+                until: now + timeout,
             },
             older: None,
         })
@@ -103,10 +107,10 @@ impl Join {
             self.seeds
                 .push(match old.iter().position(|it| it.address == address) {
                     Some(index) => old.swap_remove(index),
-                    None => Seed::given(address, context.now),
+                    None => Seed::configured(address, context.now),
                 });
         }
-        self.given = self.seeds.len();
+        self.configured = self.seeds.len();
         Ok(())
     }
 
@@ -123,7 +127,7 @@ impl Join {
     pub(super) fn keep_waiting(&mut self, context: &Context) {
         if let Phase::Asking { until } = &mut self.phase {
             let latest = context.started_at + LOOKUP_TIMEOUT;
-            *until = (context.now + ADDRESS_TRIAL_PATIENCE)
+            *until = (context.now + ADDRESS_TRIAL_JOIN_DELAY)
                 .min(latest)
                 .max(*until);
         }
@@ -200,7 +204,8 @@ impl Join {
         let has_host = found.has_host(context);
         for address in addresses.iter().map(SocketAddr::to_string) {
             let is_known = !context.table.at_address(&address).is_empty();
-            if !has_host || !is_known && address != context.me().gossip {
+            let is_new_node = !is_known && address != context.me().gossip;
+            if !has_host || is_new_node {
                 ask(context, &address, seed);
             }
         }
@@ -225,36 +230,37 @@ impl Join {
         }
     }
 
-    /// A seed's address belongs to this process, so it is never contacted again. A name is, because
-    /// it can get more addresses later: in Kubernetes, one name can stand for all nodes.
-    pub(super) fn is_me(&mut self, context: &Context, via: &str) {
+    /// Notes that the seed `via` leads to this process. An address is then never contacted again.
+    /// A name is, because it can get more addresses later: in Kubernetes, one name can stand for
+    /// all nodes.
+    pub(super) fn note_own_seed(&mut self, context: &Context, via: &str) {
         if let Some(seed) = self.seed(via) {
-            seed.is_me = seed.is_one;
+            seed.is_me = seed.is_direct;
             seed.has_me = true;
         }
         if let Phase::Asking { until } = &mut self.phase
             && self.seeds.iter().all(|seed| seed.is_me)
         {
-            *until = (*until).min(context.now + OWN_SEED_PATIENCE);
+            *until = (*until).min(context.now + OWN_SEED_TIMEOUT);
         }
     }
 
     /// A stranger knows an earlier process with this node's name. If it belongs to this mesh, a
     /// seed that is a load balancer can lead to it.
-    pub(super) fn doubt_seeds(&mut self) {
+    pub(super) fn recheck_seeds(&mut self) {
         for seed in &mut self.seeds {
-            seed.is_doubted = true;
+            seed.needs_recheck = true;
         }
     }
 
     pub(super) fn has_seeds(&self) -> bool {
-        self.given > 0
+        self.configured > 0
     }
 
     /// What identifies the processes that have this node's name and seeds.
     pub(super) fn ticket(&self, context: &Context) -> Option<NodeId> {
-        let given = self.seeds[..self.given].iter();
-        invitations::ticket(context.id, given.map(|seed| &seed.address))
+        let configured = self.seeds[..self.configured].iter();
+        invitations::ticket(context.id, configured.map(|seed| &seed.address))
     }
 
     pub(super) fn is_seed(&self, address: &str) -> bool {
@@ -263,30 +269,34 @@ impl Join {
 
     /// The given seeds except this node, unless one of them has let it in.
     pub(super) fn silent_seeds(&self) -> Vec<String> {
-        let given = &self.seeds[..self.given];
-        let is_alone = given.iter().all(|seed| seed.host.is_none());
-        given
+        let configured = &self.seeds[..self.configured];
+        if configured.iter().any(|seed| seed.host.is_some()) {
+            return Vec::new();
+        }
+        configured
             .iter()
-            .filter(|seed| is_alone && !seed.has_me)
+            .filter(|seed| !seed.has_me)
             .map(|seed| seed.address.clone())
             .collect()
     }
 
     /// The given seeds except this node, unless another live member is behind one of them.
     pub(super) fn gone_seeds(&self, context: &Context) -> Vec<String> {
-        let given = &self.seeds[..self.given];
+        let configured = &self.seeds[..self.configured];
         let is_joined = matches!(self.phase, Phase::Joined);
-        let are_gone = is_joined && !given.iter().any(|seed| seed.is_member(context));
-        given
+        if !is_joined || configured.iter().any(|seed| seed.is_member(context)) {
+            return Vec::new();
+        }
+        configured
             .iter()
-            .filter(|seed| are_gone && !seed.has_me)
+            .filter(|seed| !seed.has_me)
             .map(|seed| seed.address.clone())
             .collect()
     }
 
     /// Whether a live member is behind each of the given seeds.
     pub(super) fn has_all_seeds(&self, context: &Context) -> bool {
-        self.seeds[..self.given]
+        self.seeds[..self.configured]
             .iter()
             .all(|seed| seed.has_me || seed.is_member(context))
     }
@@ -298,8 +308,9 @@ impl Join {
             && self.seeds.len() < context.config.max_seeds
             && self.seed(address).is_none()
         {
+            let is_direct = true;
             self.seeds
-                .push(Seed::new(address.into(), true, context.now));
+                .push(Seed::new(address.into(), is_direct, context.now));
         }
     }
 
@@ -363,8 +374,8 @@ impl Join {
     /// At this node's own address there can be none.
     fn check_older(&mut self, context: &mut Context) {
         let me = context.me();
-        let elsewhere = |older: &Member| older.is_live() && older.gossip != me.gossip;
-        if !self.older.as_ref().is_some_and(elsewhere) {
+        let may_run_elsewhere = |older: &Member| older.is_live() && older.gossip != me.gossip;
+        if !self.older.as_ref().is_some_and(may_run_elsewhere) {
             self.announce(context);
             return;
         }
@@ -386,7 +397,7 @@ impl Join {
             context.emit_me(address, Body::Gossip);
             until = context.now + context.config.join_patience;
         }
-        self.seeds.truncate(self.given);
+        self.seeds.truncate(self.configured);
         self.phase = Phase::Meeting { until };
         self.due(context);
     }
@@ -397,21 +408,21 @@ impl Join {
 }
 
 impl Seed {
-    fn given(address: String, now: Duration) -> Self {
-        let is_one = address.parse::<SocketAddr>().is_ok();
-        Self::new(address, is_one, now)
+    fn configured(address: String, now: Duration) -> Self {
+        let is_direct = address.parse::<SocketAddr>().is_ok();
+        Self::new(address, is_direct, now)
     }
 
-    fn new(address: String, is_one: bool, now: Duration) -> Self {
+    fn new(address: String, is_direct: bool, now: Duration) -> Self {
         Self {
             resolved: address.parse().into_iter().collect(),
             address,
-            is_one,
-            is_unresolved: !is_one,
+            is_direct,
+            is_unresolved: !is_direct,
             next_try: now,
             host: None,
             next_lookup: now,
-            is_doubted: false,
+            needs_recheck: false,
             is_me: false,
             has_me: false,
             parts: BTreeSet::new(),
@@ -428,10 +439,13 @@ impl Seed {
     fn is_member(&self, context: &Context) -> bool {
         let is_at = |address: &str| !context.table.at_address(address).is_empty();
         // A member that has answered at its own address may have moved since.
-        let is_alias = self.host.as_ref().is_some_and(|it| it.1 != self.address);
+        let is_alias = self
+            .host
+            .as_ref()
+            .is_some_and(|(_, address)| *address != self.address);
         is_at(&self.address)
             || self.resolved.iter().any(|it| is_at(&it.to_string()))
-            || is_alias && self.has_host(context)
+            || (is_alias && self.has_host(context))
     }
 
     fn due(&mut self, context: &mut Context, joined: bool) {
@@ -447,15 +461,16 @@ impl Seed {
         self.next_try = context.now + wait;
 
         let is_member = !context.table.at_address(&self.address).is_empty();
-        let is_one = self.is_one && !self.is_doubted || is_member;
-        if self.has_host(context) && (is_one || context.now < self.next_lookup) {
+        let has_fixed_host = (self.is_direct && !self.needs_recheck) || is_member;
+        let is_recheck_due = !has_fixed_host && context.now >= self.next_lookup;
+        if self.has_host(context) && !is_recheck_due {
             return;
         }
 
         self.parts.clear();
-        self.is_doubted = false;
+        self.needs_recheck = false;
         self.next_lookup = context.now + LOOKUP_INTERVAL;
-        if self.is_one {
+        if self.is_direct {
             ask(context, &self.address, &self.address);
         } else {
             let seed = self.address.clone();

@@ -14,7 +14,7 @@ impl Gossip {
         }
         let id = record.id;
         if id == context.id {
-            self.learn_of_myself(record);
+            self.learn_own_record(record);
             return;
         }
         if record.is_live() && !context.me().supports_any(record.versions) {
@@ -42,7 +42,7 @@ impl Gossip {
         }
     }
 
-    fn learn_of_myself(&mut self, record: Member) {
+    fn learn_own_record(&mut self, record: Member) {
         let context = &mut self.context;
         if record.epoch >= MAX_EPOCH {
             // This claim is damaged. A refutation would need values that other nodes reject.
@@ -58,7 +58,8 @@ impl Gossip {
     }
 }
 
-/// A start after a crash is one more return. A process that has left passes on none.
+/// Takes over the count of returns from this node's `older` process. A start after a crash adds one
+/// return. If the older process has left or was leaving, the count begins at 0.
 fn inherit_returns(context: &mut Context, older: &Member) {
     let mut role = context.me().role();
     role.returns = if older.leaving || older.state == State::Left {

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::context::Context;
-use super::invitations::leave_ticket;
+use super::invitations::add_ticket;
 use crate::id::NodeId;
 use crate::member::State;
 use crate::output::Output;
@@ -31,7 +31,7 @@ impl Leave {
     pub(super) fn start(context: &mut Context, ticket: Option<NodeId>, silent: bool) -> Self {
         context.amend(|me| {
             me.state = State::Left;
-            leave_ticket(me, ticket);
+            add_ticket(me, ticket);
         });
         let mut leave = Self {
             waiting: BTreeSet::new(),

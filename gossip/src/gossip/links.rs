@@ -61,6 +61,10 @@ pub(super) fn show_alive(context: &mut Context, member: Process, probed_at: Dura
     if !context.links.heard_since(nonce, probed_at) || context.table.refuses(id) {
         return false;
     }
-    let entry = context.table.get_mut(id);
-    entry.is_some_and(|entry| now <= *entry.spared_at.get_or_insert(now) + SPARED_BY_LINKS_FOR)
+    let Some(entry) = context.table.get_mut(id) else {
+        return false;
+    };
+
+    let spared_at = *entry.spared_at.get_or_insert(now);
+    now <= spared_at + SPARED_BY_LINKS_FOR
 }

@@ -58,7 +58,10 @@ impl NameConflict {
                 established,
                 ..
             } if context.nonce < header.nonce => {
-                if (is_established(context), uptime(context)) < (*established, *uptime_ms) {
+                // An established process ranks higher. Otherwise, the longer uptime decides.
+                let own_rank = (is_established(context), uptime(context));
+                let rival_rank = (*established, *uptime_ms);
+                if own_rank < rival_rank {
                     self.challenge(context, header);
                 } else {
                     let nonce = header.nonce;
@@ -99,8 +102,9 @@ impl NameConflict {
             .filter(|it| it.rival == other.nonce && context.now < it.until)
     }
 
-    /// Asks in the name of a process that has just started, with a greater nonce than the other
-    /// one's. So the other one decides, wins, and repeats the nonce, whichever version it has.
+    /// Checks that the other process runs now. This node poses as a process that has just started,
+    /// with a greater nonce than the other one's. So the other process decides, wins, and repeats
+    /// that nonce in its `Stop`, whichever version it has.
     fn challenge(&mut self, context: &mut Context, other: &Header) {
         let challenge = self
             .open_challenge(context, other)

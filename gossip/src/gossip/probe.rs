@@ -69,6 +69,15 @@ impl Probe {
     }
 }
 
+/// Why a probe is started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Priority {
+    /// It is the member's turn.
+    Routine,
+    /// A connection to the member has broken or was refused.
+    Urgent,
+}
+
 /// A probe that has ended without a direct answer.
 #[derive(Debug)]
 struct Unanswered {
@@ -118,7 +127,7 @@ impl Probes {
                 && context.table.has_others()
                 && let Some(target) = self.targets.next(context)
             {
-                self.probe(context, target, false);
+                self.probe(context, target, Priority::Routine);
             }
         }
 
@@ -143,19 +152,21 @@ impl Probes {
     pub(super) fn acked(&mut self, context: &mut Context, from: NodeId, seq: u32) -> bool {
         let waiting = self.waiting.get(&seq);
         let Some(probe) = waiting.filter(|probe| probe.target == from) else {
-            let sent = self.unanswered_since(from, seq);
-            sent.inspect(|&sent| note_delay(context, from, sent));
-            return sent.is_some();
+            let Some(sent) = self.take_unanswered(from, seq) else {
+                return false;
+            };
+            note_delay(context, from, sent);
+            return true;
         };
 
         let sent = probe.sent;
-        let once = probe.direct_until.is_some();
+        let is_first_ping = probe.direct_until.is_some();
         self.waiting.remove(&seq);
-        context.health.better();
+        context.health.improve();
         note_delay(context, from, sent);
 
         // After a second ping, it is unknown which of the two was answered (Karn's rule).
-        if once && let Some(entry) = context.table.get_mut(from) {
+        if is_first_ping && let Some(entry) = context.table.get_mut(from) {
             let rtt = context.now.saturating_sub(sent);
             entry.rtt.sample(rtt);
             context.stats.answered(rtt);
@@ -178,7 +189,7 @@ impl Probes {
                     self.unanswered.iter().find(|it| it.seq == seq)
                 && context.helper_for(target).is_none()
             {
-                self.got_through(context, helper, target);
+                self.note_helper_success(context, helper, target);
             }
             return;
         };
@@ -192,16 +203,16 @@ impl Probes {
             Outcome::Ack => {
                 self.waiting.remove(&seq);
                 self.await_late_answer(context, Unanswered { seq, target, sent });
-                self.got_through(context, helper, target);
-                context.health.better();
+                self.note_helper_success(context, helper, target);
+                context.health.improve();
             }
             Outcome::Nack { .. } => {}
             Outcome::Refused | Outcome::WrongTarget => self.fail_refused(context, target),
         }
     }
 
-    fn got_through(&mut self, context: &mut Context, helper: NodeId, target: NodeId) {
-        context.got_through(helper, target);
+    fn note_helper_success(&mut self, context: &mut Context, helper: NodeId, target: NodeId) {
+        context.note_helper_success(helper, target);
         for probe in self.waiting.values_mut() {
             probe.helpers.ask_also(context, helper);
         }
@@ -237,7 +248,7 @@ impl Probes {
                 continue;
             }
             context.table.note_refusal(id);
-            self.probe(context, id, true);
+            self.probe(context, id, Priority::Urgent);
             self.fail_refused(context, id);
         }
     }
@@ -246,21 +257,22 @@ impl Probes {
     pub(super) fn address_reset(&mut self, context: &mut Context, address: &str) {
         for id in context.table.at_address(address) {
             context.stats.reset_connections += 1;
-            self.probe(context, id, true);
+            self.probe(context, id, Priority::Urgent);
         }
     }
 
     /// Probes a member directly. Helpers are asked at once if it is urgent, or one was needed.
-    fn probe(&mut self, context: &mut Context, target: NodeId, urgent: bool) {
+    fn probe(&mut self, context: &mut Context, target: NodeId, priority: Priority) {
+        let urgent = priority == Priority::Urgent;
         let Some(entry) = context.table.get(target) else {
             return;
         };
 
         let nonce = entry.member.nonce;
-        let under_way = |p: &Probe| p.target == target && (p.urgent || !urgent);
+        let is_under_way = |probe: &Probe| probe.target == target && (probe.urgent || !urgent);
         if !context.announced
             || self.waiting.len() >= context.config.max_probes
-            || self.waiting.values().any(under_way)
+            || self.waiting.values().any(is_under_way)
         {
             return;
         }
@@ -273,7 +285,7 @@ impl Probes {
             nonce,
             sent: context.now,
             direct_until: Some(context.now + direct),
-            search_at: Some(context.now + context.path(target).patience(window / 2)),
+            search_at: Some(context.now + context.path(target).timeout(window / 2)),
             until: context.now + window,
             urgent,
             helpers: Helpers::new(seq, target, nonce),
@@ -304,8 +316,12 @@ impl Probes {
     /// is gone and will not answer.
     fn fail_refused(&mut self, context: &mut Context, target: NodeId) {
         for seq in self.find(|probe| probe.target == target) {
-            let probe = self.waiting.get_mut(&seq);
-            if probe.is_some_and(|probe| probe.check_refusal(context)) {
+            let Some(probe) = self.waiting.get_mut(&seq) else {
+                continue;
+            };
+
+            let is_gone = probe.check_refusal(context);
+            if is_gone {
                 self.fail(context, seq);
             }
         }
@@ -339,7 +355,7 @@ impl Probes {
 
         if !context.table.refuses(probe.target) && probe.helpers.lacks_answer() {
             // The helpers are silent, too, so the fault may be on this node's side (Lifeguard).
-            context.health.worse();
+            context.health.degrade();
         }
 
         let refused_at = is_refused.then(|| probe.refused_at.unwrap_or(context.now));
@@ -347,10 +363,10 @@ impl Probes {
         suspicion::suspect(context, member, accusers, probe.sent, refused_at);
     }
 
-    fn find(&self, which: impl Fn(&Probe) -> bool) -> Vec<u32> {
+    fn find(&self, predicate: impl Fn(&Probe) -> bool) -> Vec<u32> {
         self.waiting
             .iter()
-            .filter(|(_, probe)| which(probe))
+            .filter(|(_, probe)| predicate(probe))
             .map(|(&seq, _)| seq)
             .collect()
     }
@@ -365,10 +381,10 @@ impl Probes {
         self.unanswered.push_back(probe);
     }
 
-    /// When an unanswered probe was sent. Removes it.
-    fn unanswered_since(&mut self, target: NodeId, seq: u32) -> Option<Duration> {
-        let is_it = |it: &Unanswered| it.seq == seq && it.target == target;
-        let index = self.unanswered.iter().position(is_it)?;
+    /// Removes an unanswered probe, and returns when it was sent.
+    fn take_unanswered(&mut self, target: NodeId, seq: u32) -> Option<Duration> {
+        let is_match = |it: &Unanswered| it.seq == seq && it.target == target;
+        let index = self.unanswered.iter().position(is_match)?;
         self.unanswered.remove(index).map(|it| it.sent)
     }
 }

@@ -19,7 +19,8 @@ use crate::member::{State, is_address};
 use crate::packet::{Body, Header};
 use crate::timers::JOIN_RETRY;
 
-/// Others remember one of the last processes of this node. One that has met nobody does not count.
+/// How many of this node's latest processes are stored, because a peer may remember any of them. A
+/// process that has met no other node is not stored.
 const MAX_PROCESSES: usize = 16;
 
 /// What the driver stores.
@@ -28,19 +29,19 @@ struct Stored {
     node: Identity,
     /// The nonces of this node, the latest one first.
     processes: Vec<u64>,
-    members: Vec<(NodeId, Sought)>,
+    members: Vec<(NodeId, Remembered)>,
 }
 
 #[derive(Debug, PartialEq, Eq, Encode, Decode)]
 struct Identity {
     id: NodeId,
     address: String,
-    /// It stands for the seeds.
+    /// A hash of the node's seeds.
     ticket: Option<NodeId>,
 }
 
 #[derive(Clone, Debug, Encode, Decode)]
-struct Sought {
+struct Remembered {
     nonce: u64,
     address: String,
 }
@@ -50,7 +51,7 @@ struct Sought {
 pub(super) struct Recall {
     /// The nonces of this node's earlier processes.
     earlier: Vec<u64>,
-    sought: BTreeMap<NodeId, Sought>,
+    sought: BTreeMap<NodeId, Remembered>,
     next: Duration,
 }
 
@@ -77,12 +78,16 @@ impl Recall {
             context.now + JOIN_RETRY
         };
 
-        for (id, it) in &self.sought {
+        for (id, member) in &self.sought {
             // The nonce is the proof, so a stranger must not learn it.
             let seq = context.next_seq();
-            let target = proof(*id, it.nonce);
+            let target = proof(*id, member.nonce);
             let nonce = 0;
-            context.emit(&it.address, Body::Ping { seq, target, nonce }, Vec::new());
+            context.emit(
+                &member.address,
+                Body::Ping { seq, target, nonce },
+                Vec::new(),
+            );
         }
     }
 
@@ -91,7 +96,7 @@ impl Recall {
     }
 
     /// Whether the sender of a ping with this target has been in a mesh with this node.
-    pub(super) fn is_meant(&self, context: &Context, target: NodeId) -> bool {
+    pub(super) fn is_valid_proof(&self, context: &Context, target: NodeId) -> bool {
         self.earlier
             .iter()
             .chain([&context.nonce])
@@ -106,7 +111,7 @@ impl Recall {
 
     /// Live members come first, and among them those after this node on the ring of ids. So the
     /// nodes of a large mesh remember different ones.
-    fn members(&self, context: &Context) -> Vec<(NodeId, Sought)> {
+    fn members(&self, context: &Context) -> Vec<(NodeId, Remembered)> {
         let mut known: Vec<_> = context
             .table
             .entries()
@@ -118,13 +123,13 @@ impl Recall {
         let known = known.into_iter().map(|member| {
             let nonce = member.nonce;
             let address = member.gossip.clone();
-            (member.id, Sought { nonce, address })
+            (member.id, Remembered { nonce, address })
         });
         let unmet = self
             .sought
             .iter()
             .map(|(id, it)| (*id, it.clone()))
-            .filter(|it| context.table.get(it.0).is_none());
+            .filter(|(id, _)| context.table.get(*id).is_none());
         known.chain(unmet).take(context.config.max_seeds).collect()
     }
 }
@@ -166,7 +171,7 @@ impl Gossip {
         let members = stored
             .members
             .into_iter()
-            .filter(|it| has_seeds && is_address(&it.1.address));
+            .filter(|(_, member)| has_seeds && is_address(&member.address));
         self.recall = Recall {
             earlier: stored.processes,
             sought: members.take(self.context.config.max_seeds).collect(),
@@ -184,7 +189,8 @@ impl Gossip {
     }
 }
 
-/// It takes the place of the id in a ping.
+/// A value that only a node which knows the process `nonce` can compute. A ping carries it instead
+/// of the target's id.
 fn proof(id: NodeId, nonce: u64) -> NodeId {
     let mut hasher = blake3::Hasher::new_derive_key("zmesh v1 recall");
     hasher.update(&id.0).update(&nonce.to_le_bytes());

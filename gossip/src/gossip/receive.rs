@@ -49,10 +49,10 @@ impl Gossip {
                 cluster,
                 partitions,
             } => {
-                if (header.from, header.nonce) == (context.id, context.nonce) {
-                    self.join.is_me(context, &via);
+                if header.from == context.id && header.nonce == context.nonce {
+                    self.join.note_own_seed(context, &via);
                 } else if let Some(reason) =
-                    admission::objection(context, packet.version, &cluster, partitions)
+                    admission::refusal_reason(context, packet.version, &cluster, partitions)
                 {
                     self.admission.refuse(context, header, via, name, reason);
                 } else if header.from == context.id {
@@ -106,18 +106,19 @@ impl Gossip {
             self.strangers.introduce(context, header.nonce);
         }
 
-        if self
+        let is_member = self
             .strangers
-            .admit(context, &packet, &self.join, &self.recall)
-        {
+            .admit(context, &packet, &self.join, &self.recall);
+        if is_member {
             return self.receive_member(&packet.header, packet.body, packet.records);
         }
 
-        // A stranger learns nothing and teaches nothing, except that a member is no longer there.
+        // No records are exchanged with a stranger. Its packets only show that a member is no
+        // longer at its address.
         match packet.body {
             Body::Ping { seq, target, .. } if context.announced => {
                 if target == context.id {
-                    self.join.doubt_seeds();
+                    self.join.recheck_seeds();
                 }
                 context.emit(&header.address, Body::WrongTarget { seq }, Vec::new());
             }
@@ -138,14 +139,14 @@ impl Gossip {
     }
 
     fn receive_member(&mut self, header: &Header, body: Body, records: Vec<Member>) {
-        let their_claims = match &body {
+        let remote_claims = match &body {
             Body::SyncRes { .. } => records.iter().map(|r| (r.id, r.claim())).collect(),
             _ => BTreeMap::new(),
         };
-        let other_side = unconfirmed::is_from_other_side(&self.context, header);
+        let is_from_other_side = unconfirmed::is_from_other_side(&self.context, header);
         for record in records {
             let context = &mut self.context;
-            if !self.unconfirmed.hold(context, &record, other_side) {
+            if !self.unconfirmed.hold(context, &record, is_from_other_side) {
                 self.learn(record);
             }
         }
@@ -153,18 +154,18 @@ impl Gossip {
         if matches!(body, Body::Ack { .. } | Body::PingRes { .. }) {
             self.context.change_path(header.from, Path::answered);
         }
-        self.heard(header);
+        self.handle_header(header);
 
         // Before it has announced itself, a node only handles answers to its joins.
         if self.context.announced || matches!(body, Body::JoinAck { .. }) {
-            self.answer(header, body, &their_claims);
+            self.answer(header, body, &remote_claims);
         } else {
             self.join.contacted(&self.context, &header.address);
         }
     }
 
     /// Evaluates the header of a packet from another node.
-    fn heard(&mut self, header: &Header) {
+    fn handle_header(&mut self, header: &Header) {
         let context = &mut self.context;
         context.end_isolation();
         if let Some(entry) = context.table.get_mut(header.from) {
@@ -175,9 +176,9 @@ impl Gossip {
                 entry.heard_at = context.now;
                 entry.spared_at = None;
             }
-            let held = matches!(entry.member.state, State::Suspect | State::Dead)
+            let needs_refutation = matches!(entry.member.state, State::Suspect | State::Dead)
                 && header.incarnation <= entry.member.incarnation;
-            if instance == Ordering::Less || (instance == Ordering::Equal && held) {
+            if instance == Ordering::Less || (instance == Ordering::Equal && needs_refutation) {
                 suspicion::accuse(context, header);
             }
         }
@@ -190,7 +191,7 @@ impl Gossip {
         }
     }
 
-    fn answer(&mut self, header: &Header, body: Body, their_claims: &BTreeMap<NodeId, Claim>) {
+    fn answer(&mut self, header: &Header, body: Body, remote_claims: &BTreeMap<NodeId, Claim>) {
         let from = header.from;
         let to = &header.address;
         let context = &mut self.context;
@@ -200,7 +201,7 @@ impl Gossip {
                 verdict: Verdict::Accept { part, parts },
             } => self.join.accepted(context, header, &via, part, parts),
             Body::Ping { seq, target, nonce } => {
-                if (target, nonce) == (context.id, context.nonce) {
+                if target == context.id && nonce == context.nonce {
                     let lag_ms = u32::try_from(self.lag.as_millis()).unwrap_or(u32::MAX);
                     context.reply(header, Body::Ack { seq, lag_ms });
                 } else {
@@ -228,7 +229,7 @@ impl Gossip {
                 self.probes.helper_answered(context, from, seq, outcome);
             }
             Body::SyncReq { buckets } => sync::answer(context, to, &buckets),
-            Body::SyncRes { buckets } => sync::finish(context, to, &buckets, their_claims),
+            Body::SyncRes { buckets } => sync::finish(context, to, &buckets, remote_claims),
             Body::Leave => context.emit(to, Body::LeaveAck, Vec::new()),
             Body::Join { .. }
             | Body::JoinAck { .. }

@@ -62,11 +62,11 @@ impl Reconnects {
 pub(super) fn interval(context: &Context, id: NodeId) -> Duration {
     let config = &context.config;
     let members = u32::try_from(context.table.live().len()).unwrap_or(u32::MAX);
-    let mine = config.reconnect_interval.saturating_mul(members.max(1));
+    let base_interval = config.reconnect_interval.saturating_mul(members.max(1));
     let entry = context.table.get(id);
     let age = entry.map_or(Duration::ZERO, |entry| entry.age(context.now));
     if age <= config.reconnect_backoff_after {
-        return mine;
+        return base_interval;
     }
-    mine.mul_f64(age.as_secs_f64() / config.reconnect_backoff_after.as_secs_f64())
+    base_interval.mul_f64(age.as_secs_f64() / config.reconnect_backoff_after.as_secs_f64())
 }

@@ -41,12 +41,13 @@ impl Strangers {
         }
 
         let is_alone = !context.table.has_others();
-        let is_meant = match packet.body {
+        let is_for_this_node = match packet.body {
             Body::Ping { target, nonce, .. } if target == context.id => {
                 nonce == context.nonce || is_alone || !join.has_seeds()
             }
             Body::Ping { target, .. } => {
-                is_alone && join.ticket(context) == Some(target) || recall.is_meant(context, target)
+                let is_invited = is_alone && join.ticket(context) == Some(target);
+                is_invited || recall.is_valid_proof(context, target)
             }
             // A restarted member has accepted this node's ping.
             Body::WrongTarget { .. } => {
@@ -55,7 +56,7 @@ impl Strangers {
             }
             _ => false,
         };
-        if is_meant {
+        if is_for_this_node {
             self.introduce(context, header.nonce);
         }
         self.introduced.contains(&header.nonce)

@@ -13,7 +13,7 @@ use crate::table::Entry;
 use crate::timers::ACCUSE_INTERVAL;
 
 /// The factor for the tolerated delay if fewer than two members can confirm.
-const FEW_CONFIRM: u32 = 4;
+const FEW_CONFIRMERS_FACTOR: u32 = 4;
 /// ln(c + 1) / ln(k + 1) in thousandths, for k confirmations that are expected and c that came.
 const SHRINK: [[u64; MAX_ACCUSERS]; MAX_ACCUSERS] = [
     [1000; 4],
@@ -92,8 +92,8 @@ pub(super) fn accuse(context: &mut Context, header: &Header) {
     let Some(entry) = context.table.get_mut(header.from) else {
         return;
     };
-    let lately = |at| now < at + ACCUSE_INTERVAL;
-    if entry.accused_at.is_some_and(lately) {
+    let is_recent = |at| now < at + ACCUSE_INTERVAL;
+    if entry.accused_at.is_some_and(is_recent) {
         return;
     }
     entry.accused_at = Some(now);
@@ -154,9 +154,9 @@ impl Timeout {
             let entry = context.table.get(id)?;
             let since = entry.suspicion?.since;
             let nonce = entry.member.nonce;
-            let long = since + Duration::from_micros(shortest) <= context.now;
-            let heard = entry.heard_at >= since || context.links.heard_since(nonce, since);
-            (long && !heard).then_some(id)
+            let has_lasted = since + Duration::from_micros(shortest) <= context.now;
+            let is_heard = entry.heard_at >= since || context.links.heard_since(nonce, since);
+            (has_lasted && !is_heard).then_some(id)
         };
 
         let suspects = context.table.suspects().iter();
@@ -190,7 +190,7 @@ impl Timeout {
         // cut off itself.
         let least = self.others.min(1);
         let others = self.others.saturating_sub(silent.count()).max(least);
-        let deadline = since + self.after(accusers.len(), others, context.lateness_of(id));
+        let deadline = since + self.length(accusers.len(), others, context.lateness_of(id));
         let deadline = match suspicion.refused_until {
             Some(until) => until.min(deadline),
             None => deadline + self.hold,
@@ -199,17 +199,22 @@ impl Timeout {
     }
 
     /// The length of a suspicion, by the number of accusers and of possible further ones.
-    fn after(&self, accusers: usize, others: usize, lateness: Duration) -> Duration {
-        let came = accusers.saturating_sub(1).min(MAX_ACCUSERS - 1);
-        if self.partitioned && came == 0 {
+    fn length(&self, accusers: usize, others: usize, lateness: Duration) -> Duration {
+        let received = accusers.saturating_sub(1).min(MAX_ACCUSERS - 1);
+        if self.partitioned && received == 0 {
             return Duration::from_micros(self.longest);
         }
         let expected = others.min(self.confirmations);
-        let shrink = (self.longest - self.shortest) * SHRINK[expected][came] / 1000;
+        let shrink = (self.longest - self.shortest) * SHRINK[expected][received] / 1000;
         let longest = Duration::from_micros(self.longest);
         // If at most one other member can confirm, only time distinguishes a death from a bad
         // network.
-        let lateness = lateness * if expected < 2 { FEW_CONFIRM } else { 1 };
+        let lateness = lateness
+            * if expected < 2 {
+                FEW_CONFIRMERS_FACTOR
+            } else {
+                1
+            };
         Duration::from_micros(self.longest - shrink).max(lateness.min(longest))
     }
 }
@@ -248,11 +253,11 @@ mod tests {
             hold: Duration::ZERO,
         };
         let seconds = |partitioned, accusers| {
-            let time = timeout(partitioned).after(accusers, 1, Duration::ZERO);
+            let time = timeout(partitioned).length(accusers, 1, Duration::ZERO);
             time.as_secs()
         };
         assert_eq!((seconds(true, 1), seconds(true, 2)), (6, 1));
-        let few = timeout(true).after(1, 0, Duration::ZERO);
+        let few = timeout(true).length(1, 0, Duration::ZERO);
         assert_eq!(few.as_secs(), 6);
     }
 

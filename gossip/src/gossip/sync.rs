@@ -21,8 +21,8 @@ impl AntiEntropy {
     /// Another member's table differs. While there are updates, these may be the only reason, so
     /// the sync waits longer.
     pub(super) fn consider(&mut self, context: &mut Context, address: &str) {
-        let patience = if context.rumors.is_empty() { 1 } else { 4 };
-        let wait = context.config.sync_interval * patience;
+        let factor = if context.rumors.is_empty() { 1 } else { 4 };
+        let wait = context.config.sync_interval * factor;
         if !context.announced || self.last.is_some_and(|at| context.now < at + wait) {
             return;
         }
@@ -34,23 +34,23 @@ impl AntiEntropy {
 }
 
 /// Sends the records of the buckets that differ, whole buckets to a packet where they fit.
-pub(super) fn answer(context: &mut Context, to: &str, theirs: &[u64]) {
+pub(super) fn answer(context: &mut Context, to: &str, remote: &[u64]) {
     let mut covered = Vec::new();
     let mut load = Vec::new();
     let mut size = 0;
     for bucket in 0..BUCKETS {
-        if theirs.get(bucket) == Some(&context.table.buckets()[bucket]) {
+        if remote.get(bucket) == Some(&context.table.buckets()[bucket]) {
             continue;
         }
 
         let records: Vec<Member> = context.table.bucket(bucket, context.now).collect();
-        let more: usize = records.iter().map(Member::size_bound).sum();
-        if more > FULL_LOAD {
+        let bucket_size: usize = records.iter().map(Member::size_bound).sum();
+        if bucket_size > FULL_LOAD {
             context.emit_parts(to, records);
             continue;
         }
 
-        if size + more > FULL_LOAD {
+        if size + bucket_size > FULL_LOAD {
             let buckets = core::mem::take(&mut covered);
             context.emit(to, Body::SyncRes { buckets }, core::mem::take(&mut load));
             size = 0;
@@ -58,7 +58,7 @@ pub(super) fn answer(context: &mut Context, to: &str, theirs: &[u64]) {
 
         covered.push(bucket as u8);
         load.extend(records);
-        size += more;
+        size += bucket_size;
     }
 
     if !covered.is_empty() {
@@ -72,16 +72,16 @@ pub(super) fn finish(
     context: &mut Context,
     to: &str,
     answered: &[u8],
-    theirs: &BTreeMap<NodeId, Claim>,
+    remote: &BTreeMap<NodeId, Claim>,
 ) {
-    let newer = |mine: &Member| {
-        let claim = theirs.get(&mine.id);
-        claim.is_none_or(|claim| *claim < mine.claim())
+    let is_newer = |local: &Member| {
+        let claim = remote.get(&local.id);
+        claim.is_none_or(|claim| *claim < local.claim())
     };
-    let mut back: Vec<Member> = Vec::new();
+    let mut missing: Vec<Member> = Vec::new();
     for &bucket in answered {
-        let mine = context.table.bucket(bucket.into(), context.now);
-        back.extend(mine.filter(newer));
+        let local = context.table.bucket(bucket.into(), context.now);
+        missing.extend(local.filter(is_newer));
     }
-    context.emit_parts(to, back);
+    context.emit_parts(to, missing);
 }

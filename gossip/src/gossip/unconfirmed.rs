@@ -58,13 +58,12 @@ impl UnconfirmedDeaths {
         let recently = context.now.saturating_sub(LINK_FRESH_FOR);
         let heard = !entry.refuses && context.links.heard_since(record.nonce, recently);
         let known = &entry.member;
-        if !(from_other_side || heard)
-            || record.state != State::Dead
-            || record.id == context.id
-            || known.instance() != record.instance()
-            || !known.is_live()
-            || record.claim() <= known.claim()
-        {
+        let is_doubtful = from_other_side || heard;
+        let reports_death = record.state == State::Dead && record.id != context.id;
+        let would_apply = known.instance() == record.instance()
+            && known.is_live()
+            && record.claim() > known.claim();
+        if !is_doubtful || !reports_death || !would_apply {
             return false;
         }
 
@@ -85,7 +84,8 @@ pub(super) fn is_from_other_side(context: &Context, header: &Header) -> bool {
     let Some(entry) = context.table.get(header.from) else {
         return false;
     };
-    let same = entry.member.instance() == (header.epoch, header.nonce);
-    let lately = |at| context.now < at + RECOVERED_DOUBTED_FOR;
-    same && (entry.member.state == State::Dead || entry.recovered_at.is_some_and(lately))
+    let is_same_process = entry.member.instance() == (header.epoch, header.nonce);
+    let is_recent = |at| context.now < at + RECOVERED_DOUBTED_FOR;
+    is_same_process
+        && (entry.member.state == State::Dead || entry.recovered_at.is_some_and(is_recent))
 }

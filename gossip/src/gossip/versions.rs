@@ -23,13 +23,14 @@ impl Incompatible {
         if self.0.len() >= context.config.max_members && !self.0.contains_key(&record.nonce) {
             self.0.clear();
         }
-        self.0.insert(record.nonce, record.versions.1).is_none()
+        let (_, newest) = record.versions;
+        self.0.insert(record.nonce, newest).is_none()
     }
 }
 
 impl Gossip {
-    /// Handles a packet if it comes from such a process, or lists one as a member of a seed's mesh.
-    /// Returns whether it has done so.
+    /// Handles a packet that comes from an incompatible process, or that lists one as a member of a
+    /// seed's mesh. Returns `false` for any other packet.
     pub(super) fn refuse_version(&mut self, packet: &Packet) -> bool {
         let context = &mut self.context;
         let header = &packet.header;
@@ -38,7 +39,7 @@ impl Gossip {
             return false;
         }
 
-        let own = context.me().versions.1;
+        let (_, own) = context.me().versions;
         let mut listed = None;
         for record in &packet.records {
             if context.me().supports_any(record.versions) {
@@ -47,11 +48,12 @@ impl Gossip {
             let is_new = self.incompatible.note(context, record);
             // This process replaces the one with its name.
             if record.is_live() && record.id != context.id {
-                listed = Some(record.versions.1);
+                let (_, newest) = record.versions;
+                listed = Some(newest);
                 if is_new && !matches!(packet.body, Body::JoinAck { .. }) {
                     let name = record.name.clone();
                     let address = record.gossip.clone();
-                    let reason = refusal(record.versions.1, own);
+                    let reason = refusal(newest, own);
                     self.admission.report(context, name, address, reason);
                 }
             }
@@ -59,22 +61,22 @@ impl Gossip {
 
         let sender = self.incompatible.0.get(&header.nonce).copied();
         match (&packet.body, sender, listed) {
-            (Body::Join { via, name, .. }, Some(theirs), _) => {
-                let reason = refusal(theirs, own);
+            (Body::Join { via, name, .. }, Some(remote), _) => {
+                let reason = refusal(remote, own);
                 self.admission
                     .refuse(context, header, via.clone(), name.clone(), reason);
             }
-            (Body::JoinAck { via, .. }, Some(theirs), _)
+            (Body::JoinAck { via, .. }, Some(remote), _)
             | (
                 Body::JoinAck {
                     via,
                     verdict: Verdict::Accept { .. },
                 },
                 _,
-                Some(theirs),
+                Some(remote),
             ) => {
                 self.join
-                    .refused(context, header, via, refusal(own, theirs));
+                    .refused(context, header, via, refusal(own, remote));
             }
             // It still shows that a member is no longer at this address.
             (Body::WrongTarget { seq }, Some(_), _) => self.wrong_target(None, *seq),

@@ -53,7 +53,8 @@ pub(super) fn due(context: &mut Context) {
     }
 
     let hash = first_eight(&hasher);
-    if context.view.published.replace(hash) != Some(hash) {
+    if context.view.published != Some(hash) {
+        context.view.published = Some(hash);
         context.output(Output::View { hash, ids });
     }
 }

@@ -13,9 +13,10 @@ use crate::timers::{HELPER_SEARCH_BURST, HELPER_SEARCH_INTERVAL, OVERLOAD_LAG, O
 
 /// How many members a search for a helper asks: half of the connections that a driver keeps.
 const SEARCH_WIDTH: usize = 64;
-/// An overloaded node among more members than the first number asks only the second. Its probes
-/// probably fail because of the load, and each helper would add four packets to that.
+/// In a mesh with more members than this, an overloaded node narrows its searches.
 const SMALL_MESH: usize = 20;
+/// How many members such a narrowed search asks. The node's probes probably fail because of its
+/// load, and each helper would add four packets to that load.
 const OVERLOADED_SEARCH_WIDTH: usize = 4;
 /// How many members search as soon as an address refuses connections.
 const FIRST_SEARCHERS: usize = 8;
@@ -34,12 +35,12 @@ impl Context {
     /// Whether a member answers this node directly, as far as is known.
     pub(crate) fn reaches(&self, id: NodeId) -> bool {
         let entry = self.table.get(id);
-        let least = self.config.probe_window;
-        entry.is_some_and(|it| !it.refuses && !it.path.is_silent(least, self.now))
+        let min_timeout = self.config.probe_window;
+        entry.is_some_and(|it| !it.refuses && !it.path.is_silent(min_timeout, self.now))
     }
 
     /// A helper has reached a member before this node did.
-    pub(crate) fn got_through(&mut self, helper: NodeId, target: NodeId) {
+    pub(crate) fn note_helper_success(&mut self, helper: NodeId, target: NodeId) {
         self.last_helper = Some(helper);
         self.change_path(target, |path| path.set_helper(Some(helper)));
     }
@@ -61,9 +62,9 @@ impl Context {
     /// Picks up to `count` random members that are alive and not suspect, without `except`. Those
     /// that this node reaches come first.
     pub(crate) fn pick(&mut self, count: usize, except: &[NodeId]) -> Vec<NodeId> {
-        let unfit = |id: &NodeId| except.contains(id) || self.table.suspects().contains(id);
-        let fit = self.table.others().filter(|id| !unfit(id));
-        let (reached, silent): (Vec<_>, Vec<_>) = fit.partition(|&id| self.reaches(id));
+        let is_eligible = |id: &NodeId| !except.contains(id) && !self.table.suspects().contains(id);
+        let eligible = self.table.others().filter(is_eligible);
+        let (reached, silent): (Vec<_>, Vec<_>) = eligible.partition(|&id| self.reaches(id));
         let mut chosen = Vec::new();
         for mut group in [reached, silent] {
             let (more, _) = group.partial_shuffle(&mut self.rng, count - chosen.len());

@@ -6,7 +6,7 @@ use super::Context;
 use crate::id::NodeId;
 use crate::member::{MAX_INCARNATION, Member, State};
 use crate::output::Event;
-use crate::table::{Before, Merge};
+use crate::table::{Merge, Previous};
 
 /// The effects of a changed record on the mechanisms.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,8 @@ impl Context {
             Merge::Nothing | Merge::Outdated => return None,
             Merge::Full => {
                 self.stats.records_rejected += 1;
-                if !core::mem::replace(&mut self.full_is_reported, true) {
+                if !self.full_is_reported {
+                    self.full_is_reported = true;
                     self.event(Event::TableFull);
                 }
                 return None;
@@ -57,7 +58,7 @@ impl Context {
         })
     }
 
-    /// Changes this node's own record as only its subject may: with a higher incarnation.
+    /// Changes this node's own record, and raises its incarnation. No other node may do that.
     pub(crate) fn amend(&mut self, change: impl FnOnce(&mut Member)) {
         let mut record = self.me().clone();
         record.incarnation += 1;
@@ -84,13 +85,13 @@ impl Context {
             me.incarnation = me.incarnation.max(claim.incarnation + 1);
         });
         self.stats.refutations += 1;
-        self.health.worse();
+        self.health.degrade();
         let incarnation = self.me().incarnation;
         self.event(Event::Refuted { incarnation });
     }
 
     /// Handles the consequences of a changed record, including this node's own.
-    fn spread(&mut self, member: &Member, before: Option<Before>) {
+    fn spread(&mut self, member: &Member, before: Option<Previous>) {
         if self.announced {
             self.rumors.add(member.id);
         }
@@ -103,7 +104,7 @@ impl Context {
     }
 
     /// Counts a change and reports it as an event.
-    fn report(&mut self, member: &Member, before: Option<Before>) {
+    fn report(&mut self, member: &Member, before: Option<Previous>) {
         let restarted = before.is_some_and(|before| before.nonce != member.nonce);
         let name = member.name.clone();
         let address = member.gossip.clone();
@@ -114,11 +115,16 @@ impl Context {
         }
 
         let name = member.name.clone();
-        let old = before.filter(|_| !restarted).map(|before| before.state);
+        let old = match before {
+            Some(before) if !restarted => Some(before.state),
+            _ => None,
+        };
         match (old, member.state) {
             (Some(old), new) if old == new => {}
             (Some(old @ (State::Suspect | State::Dead)), State::Alive) => {
-                self.stats.flaps += u64::from(old == State::Dead);
+                if old == State::Dead {
+                    self.stats.flaps += 1;
+                }
                 self.event(Event::Recovered { name });
             }
             (_, State::Alive) => {}

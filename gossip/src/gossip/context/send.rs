@@ -17,7 +17,7 @@ pub(crate) const FULL_LOAD: usize = 48 << 10;
 impl Context {
     /// Sends to an address without a known member.
     pub(crate) fn send(&mut self, to: &str, body: Body) {
-        let records = self.news(self.config.piggyback_bytes);
+        let records = self.take_updates(self.config.piggyback_bytes);
         self.emit(to, body, records);
     }
 
@@ -37,7 +37,7 @@ impl Context {
             let now = self.now;
             self.change_path(id, |path| path.asked(now));
         }
-        let mut records = self.news(load);
+        let mut records = self.take_updates(load);
         records.extend(claim);
         self.emit(&to, body, records);
     }
@@ -115,7 +115,7 @@ impl Context {
 
     /// Updates for one packet: first this node's own record, so that a refutation never waits
     /// behind others, then those that were sent least often.
-    fn news(&mut self, mut room: usize) -> Vec<Member> {
+    fn take_updates(&mut self, mut room: usize) -> Vec<Member> {
         if !self.announced || self.rumors.is_empty() {
             return Vec::new();
         }
