@@ -68,7 +68,8 @@ enum Identity {
 impl Client {
     /// Publishes with an ack. Returns the number of nodes and groups that have the message.
     pub async fn publish(&self, topic: impl AsRef<[u8]>, body: impl Body) -> Result<u64> {
-        (self.publish_with(topic, body, &PublishOptions::default())).await
+        self.publish_with(topic, body, &PublishOptions::default())
+            .await
     }
 
     /// Like [`Self::publish`], with [an id](PublishOptions::id).
@@ -117,8 +118,12 @@ impl Client {
                 self.keyed("$zmesh.push-keyed", key, rest)?.for_queue_at(3)
             }
             identity => {
-                let command = options.after.map_or("$zmesh.push", |_| "$zmesh.push-later");
-                (self.question(command, identity, queue.as_ref(), (delay, body))).for_queue_at(2)
+                let command = match options.after {
+                    Some(_) => "$zmesh.push-later",
+                    None => "$zmesh.push",
+                };
+                self.question(command, identity, queue.as_ref(), (delay, body))
+                    .for_queue_at(2)
             }
         };
         self.send_acked(question).await.map(drop)
@@ -143,18 +148,36 @@ impl Client {
         };
         let question = question.for_queue_at(3).needing("the id of a task");
         let ack = self.send_acked(question).await?;
-        Ok(Some(ack.text(2).into_owned()).filter(|it| !it.is_empty()))
+        let task_id = ack.text(2).into_owned();
+
+        Ok(if task_id.is_empty() {
+            None
+        } else {
+            Some(task_id)
+        })
     }
 
-    fn question(&self, command: &str, of: &Identity, name: &[u8], rest: impl Body) -> Question {
-        self.named(command, of, name, (name, rest))
+    fn question(
+        &self,
+        command: &str,
+        identity: &Identity,
+        name: &[u8],
+        rest: impl Body,
+    ) -> Question {
+        self.named(command, identity, name, (name, rest))
     }
 
     /// Builds a command for the topic or queue `name`. The `frames` follow the message id.
-    fn named(&self, command: &str, of: &Identity, name: &[u8], frames: impl Body) -> Question {
+    fn named(
+        &self,
+        command: &str,
+        identity: &Identity,
+        name: &[u8],
+        frames: impl Body,
+    ) -> Question {
         // All kinds of pushes share their ids.
-        let kind = command.split_once('-').map_or(command, |it| it.0);
-        let id = match of {
+        let kind = command.split_once('-').map_or(command, |(kind, _)| kind);
+        let id = match identity {
             Identity::Id(id) if self.has_plain_ids => {
                 return Question::with_plain_id(command, id, frames);
             }

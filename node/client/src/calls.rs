@@ -69,18 +69,18 @@ impl Client {
         options: &CallOptions,
     ) -> Result<Frames> {
         let service = service.as_ref();
-        let passing = if options.retries { RETRIED } else { &[] };
+        let retried = if options.retries { RETRIED } else { &[] };
         let Some(deadline) = options.deadline else {
             let question = self.request(service, body)?;
-            return self.ask(Lane::Calls, question, passing).await;
+            return self.ask(Lane::Calls, question, retried).await;
         };
         check_name(service)?;
-        let terms = (service, deadline.as_millis().to_string());
-        let question = Question::request(("$zmesh.request-within", "", terms, body));
-        let patient = self.with_timeout(self.timeout.max(deadline.saturating_add(MARGIN)));
-        let question = question.within(patient.timeout).needing("a deadline");
-        let asking = patient.ask(Lane::Calls, question, passing);
-        Ok(asking.await.map_err(Error::with_request_id)?.skip(2))
+        let arguments = (service, deadline.as_millis().to_string());
+        let question = Question::request(("$zmesh.request-within", "", arguments, body));
+        let client = self.with_timeout(self.timeout.max(deadline.saturating_add(MARGIN)));
+        let question = question.within(client.timeout).needing("a deadline");
+        let reply_future = client.ask(Lane::Calls, question, retried);
+        Ok(reply_future.await.map_err(Error::with_request_id)?.skip(2))
     }
 
     /// Sends a request to every worker of a service.

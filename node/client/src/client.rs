@@ -15,7 +15,7 @@ use crate::{ErrorKind, Options, Result, Status};
 
 /// The permits for concurrent gets. A node accepts 100 gets per client, and 1000 in total. A get of
 /// one topic takes one permit, and a get of a prefix takes two.
-const GET_TURNS: usize = 64;
+const GET_PERMITS: usize = 64;
 
 /// A client of the mesh, which fails over between its nodes. Clones share their connections.
 ///
@@ -96,7 +96,7 @@ impl Client {
         let session = Arc::new(Session {
             nodes: Arc::new(nodes),
             name,
-            gets: Semaphore::new(GET_TURNS),
+            gets: Semaphore::new(GET_PERMITS),
             reads: Semaphore::new(MAX_WAITING_READS),
             ending: Ending::default(),
             publish_buffer,

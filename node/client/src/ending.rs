@@ -80,7 +80,10 @@ impl Session {
         let is_late = timeout(time, all_acked).await.is_err();
 
         let unacked = open().saturating_sub(link.lock().protocol.count_acks());
-        let left = self.ending.failed_sends.swap(0, SeqCst) + if is_late { unacked } else { 0 };
+        let mut left = self.ending.failed_sends.swap(0, SeqCst);
+        if is_late {
+            left += unacked;
+        }
         if left == 0 {
             return Ok(());
         }

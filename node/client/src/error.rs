@@ -77,8 +77,8 @@ impl ErrorKind {
 impl Error {
     /// The kind of the error, for programs to match on.
     pub fn kind(&self) -> ErrorKind {
-        let known = CODES.iter().find(|it| it.1 == self.code);
-        known.map_or(ErrorKind::Other, |it| it.0)
+        let known = CODES.iter().find(|(_, code)| *code == self.code);
+        known.map_or(ErrorKind::Other, |(kind, _)| *kind)
     }
 
     /// The code, such as `no_worker`.
@@ -109,8 +109,9 @@ impl Error {
     /// Moves the mesh's request id from the end of the text to `id`. The error of a named request
     /// carries that id only in its text.
     pub(crate) fn with_request_id(mut self) -> Self {
-        let parts = (self.text.strip_suffix(')')).and_then(|it| it.rsplit_once(" (request "));
-        if let Some((text, id)) = parts {
+        if let Some(rest) = self.text.strip_suffix(')')
+            && let Some((text, id)) = rest.rsplit_once(" (request ")
+        {
             self.id = Some(id.into());
             self.text = text.into();
         }

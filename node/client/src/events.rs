@@ -68,7 +68,7 @@ impl Observer {
         Self(Some(Arc::new(observer)))
     }
 
-    pub(crate) fn tell(&self, event: Event) {
+    pub(crate) fn emit(&self, event: Event) {
         match &event {
             Event::Connected(node) => tracing::debug!(node, "connected"),
             Event::Lost(node) => tracing::debug!(node, "connection lost"),

@@ -133,13 +133,15 @@ impl Frames {
     /// Removes the first `count` frames, and returns them.
     pub(crate) fn take(&mut self, count: usize) -> Self {
         let rest = frames(&self.0, 0..self.0.len()).nth(count);
-        Self(self.0.split_to(rest.map_or(self.0.len(), |it| it.0)))
+        let end = rest.map_or(self.0.len(), |(offset, _)| offset);
+        Self(self.0.split_to(end))
     }
 
     /// Drops the first `count` frames, and returns the rest.
     pub(crate) fn skip(mut self, count: usize) -> Self {
-        let start = frames(&self.0, 0..self.0.len()).nth(count);
-        self.0.advance(start.map_or(self.0.len(), |it| it.0));
+        let rest = frames(&self.0, 0..self.0.len()).nth(count);
+        let start = rest.map_or(self.0.len(), |(offset, _)| offset);
+        self.0.advance(start);
         self
     }
 }

@@ -81,8 +81,10 @@ impl Client {
         };
 
         let receive = || worker.receive();
-        let ran = (self.run(&worker.0, running, concurrency, receive, begin)).await;
-        ran.and(worker.close().await)
+        let result = self
+            .run(&worker.0, running, concurrency, receive, begin)
+            .await;
+        result.and(worker.close().await)
     }
 
     /// Replies with the result of the handler, `concurrency` at a time, until [`Self::stop`].
@@ -134,8 +136,10 @@ impl Client {
         };
 
         let receive = || server.receive();
-        let ran = (self.run(&server.0, running, concurrency, receive, begin)).await;
-        ran.and(server.close().await)
+        let result = self
+            .run(&server.0, running, concurrency, receive, begin)
+            .await;
+        result.and(server.close().await)
     }
 
     async fn run<J, R, F>(

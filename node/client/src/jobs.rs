@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use zmesh_handshake::greeting::{DEADLINES, SERIAL};
 
-use self::channel::{Channel, Standing};
+use self::channel::{Channel, Membership};
 use self::deadlines::{Overruns, take_deadline};
 use self::outcomes::is_repeatable;
 pub(crate) use self::outcomes::{DONE, EXPIRED, FAIL_REQUEST, FAILED, REJECT, RETRY};
@@ -83,7 +83,7 @@ pub(crate) struct Job {
 }
 
 /// A waiting or running job that has not exceeded its time limit.
-struct Held {
+struct HeldJob {
     /// The job's id, with the latest redelivery mark.
     id: Bytes,
     /// The connection on which this id arrived.
@@ -108,7 +108,7 @@ pub(crate) struct Jobs {
     is_abandoned: bool,
     waiting: VecDeque<(Job, Frames)>,
     /// Keyed by the id without its redelivery mark.
-    held: HashMap<Bytes, Held>,
+    held: HashMap<Bytes, HeldJob>,
     /// Notified when a job exceeds its time limit.
     expiries: Arc<Notify>,
     topics: BusyTopics,
@@ -165,8 +165,11 @@ impl Jobs {
     }
 
     fn is_expired(&self, job: &Job) -> bool {
-        let held = self.held.get(unmarked(&job.id));
-        held.is_none_or(|it| it.number != job.number)
+        match self.held.get(unmarked(&job.id)) {
+            // The entry may belong to a later run of the same task.
+            Some(held) => held.number != job.number,
+            None => true,
+        }
     }
 
     fn is_stopping(&self) -> bool {
@@ -179,18 +182,22 @@ impl Jobs {
 
     /// The channel of a connection. Falls back to the current channel if the connection has ended.
     fn channel(&mut self, connection: u64) -> &mut Channel {
-        let mut retired = self.retired.iter_mut();
-        (retired.find(|it| it.connection == connection)).unwrap_or(&mut self.current)
+        self.retired
+            .iter_mut()
+            .find(|it| it.connection == connection)
+            .unwrap_or(&mut self.current)
     }
 
-    fn uncount(&mut self, job: &Job) {
+    fn decrement_open(&mut self, job: &Job) {
         let channel = self.channel(job.connection);
-        channel.open -= usize::from(channel.connection == job.connection);
+        if channel.connection == job.connection {
+            channel.open -= 1;
+        }
     }
 
     /// How many jobs use up credit without the current node knowing. Tasks from a lost connection
     /// do not count, because the worker claims them at the current node.
-    fn foreign(&self) -> usize {
+    fn foreign_jobs(&self) -> usize {
         if self.registration.is_service {
             self.waiting.len() + self.running - self.current.open
         } else {
@@ -200,7 +207,7 @@ impl Jobs {
 
     /// Whether a move to another node has left the worker with more jobs than it may run.
     fn is_overbooked(&self) -> bool {
-        self.running >= self.registration.credit && self.foreign() > 0
+        self.running >= self.registration.credit && self.foreign_jobs() > 0
     }
 
     fn report(&mut self, connection: u64, outcome: Frames) {
@@ -257,7 +264,7 @@ impl Jobs {
         self.waiting_bytes += id.len() + body.bytes();
 
         let number = self.received;
-        let held = Held {
+        let held = HeldJob {
             id: id.clone(),
             connection,
             number,
@@ -288,7 +295,10 @@ impl Jobs {
         // The hub of an edge can be older than the edge.
         if error.unknown_command() == Some(SYNC) {
             return self.channel(connection).note_synced();
-        } else if self.channel(connection).outcomes.fall_back(&error) {
+        }
+
+        let has_fallen_back = self.channel(connection).outcomes.fall_back(&error);
+        if has_fallen_back {
             return;
         }
         // Once a job has arrived, the registration is valid, so the error concerns another message.
@@ -304,8 +314,12 @@ impl Jobs {
     /// The credit to offer to the current node. A service offers at least 1, because its requests
     /// would fail without a worker.
     fn free_credit(&self) -> usize {
-        let free = self.registration.credit.saturating_sub(self.foreign());
-        free.max(self.registration.is_service.into())
+        let free = self.registration.credit.saturating_sub(self.foreign_jobs());
+        if self.registration.is_service {
+            free.max(1)
+        } else {
+            free
+        }
     }
 
     /// Registers the worker. For tasks, a registration also signals room, so a full worker sends
@@ -315,11 +329,11 @@ impl Jobs {
         let credit = self.free_credit();
         let has_room = self.waiting.len() + self.running < registration.credit;
         // A group ends without members, so even a full worker joins once its former node is gone.
-        let is_missing = self.current.standing == Standing::Unknown && self.retired.is_empty();
-        let is_needed = registration.is_service || registration.is_group && is_missing;
+        let is_missing = self.current.membership == Membership::Unknown && self.retired.is_empty();
+        let is_needed = registration.is_service || (registration.is_group && is_missing);
         if (has_room || is_needed) && !self.is_stopping() {
-            let is_first = self.current.standing == Standing::Unknown;
-            self.current.standing = Standing::Joined(credit);
+            let is_first = self.current.membership == Membership::Unknown;
+            self.current.membership = Membership::Joined { credit };
             let terms = (credit.to_string(), registration.option(outbox));
             let mut joining = registration.joining.iter();
             if let Some(error) = joining.find_map(|it| outbox.send(&(it, &terms)).err()) {
@@ -333,8 +347,15 @@ impl Jobs {
     /// Emits `Registered` once the node has read the registration. A refusal would have arrived
     /// before that receipt, and stopped the worker.
     fn report_registration(&mut self, outbox: &mut Outbox) {
-        let read = self.current.registration.take_if(|it| outbox.confirm(*it));
-        if read.is_some() && !self.is_stopping() {
+        let Some(number) = self.current.registration else {
+            return;
+        };
+        if !outbox.confirm(number) {
+            return;
+        }
+
+        self.current.registration = None;
+        if !self.is_stopping() {
             let name = self.registration.joining[0].at(1).into();
             self.events.push_back(Event::Registered { name });
         }
@@ -343,15 +364,19 @@ impl Jobs {
     /// Reports progress on the running tasks. At a new node, a report also claims the task. The
     /// time limit runs from the first report.
     fn report_progress(&self, outbox: &mut Outbox) {
-        let is_on = self.registration.reports_progress;
+        if !self.registration.reports_progress {
+            return;
+        }
+
         let own = outbox.number();
-        let is_cared_for = |connection| {
+        let has_working_connection = |connection| {
             self.retired
                 .iter()
                 .any(|it| it.connection == connection && !it.is_cut_off)
         };
-        for held in self.held.values().filter(|it| is_on && it.has_begun) {
-            let is_claim = own == self.current.connection && !is_cared_for(held.connection);
+        for held in self.held.values().filter(|it| it.has_begun) {
+            let is_claim =
+                own == self.current.connection && !has_working_connection(held.connection);
             if held.connection == own || is_claim {
                 // This message is too short to exceed any node's limits.
                 let _ = outbox.send(&("$zmesh.working", &held.id));
@@ -381,7 +406,9 @@ impl Protocol for Jobs {
 
     fn handle_batch(&mut self, batch: Batch) {
         let connection = batch.connection();
-        (batch.detached()).for_each(|it| self.receive(it, connection));
+        for message in batch.detached() {
+            self.receive(message, connection);
+        }
     }
 
     fn handle_tick(&mut self, outbox: &mut Outbox) {
@@ -437,7 +464,7 @@ impl Protocol for Jobs {
         for (job, body) in std::mem::take(&mut self.waiting) {
             if self.is_expired(&job) {
                 self.waiting_bytes -= job.id.len() + body.bytes();
-                self.uncount(&job);
+                self.decrement_open(&job);
             } else {
                 self.waiting.push_back((job, body));
             }
@@ -450,9 +477,9 @@ impl Protocol for Jobs {
             self.current.leave(&self.registration, outbox);
         }
         self.send_outcomes(outbox);
-        match self.current.standing {
-            Standing::Unknown if !self.current.outcomes.has_unsent() => self.join(outbox),
-            Standing::Joined(credit) if credit < self.free_credit() => self.join(outbox),
+        match self.current.membership {
+            Membership::Unknown if !self.current.outcomes.has_unsent() => self.join(outbox),
+            Membership::Joined { credit } if credit < self.free_credit() => self.join(outbox),
             _ => {}
         }
         self.report_registration(outbox);

@@ -163,7 +163,7 @@ impl<P: Protocol> State<P> {
     }
 
     /// Why the node can ack nothing, if it has said so.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn unreachable_reason(&self) -> Option<String> {
         let outbox = self.outbox.as_ref().filter(|it| it.is_unreachable())?;
         let status = reporter::status_at(outbox.node(), crate::State::Unreachable);
         Some(status.reason().into())
@@ -175,30 +175,36 @@ impl<P: Protocol> State<P> {
 
     /// Fails if waiting for a connection would not help.
     pub(crate) fn check(&self) -> Result<()> {
-        let lasting = self
-            .failure
-            .as_ref()
-            .filter(|it| it.kind() != ErrorKind::Timeout);
-        lasting.cloned().map_or(Ok(()), Err)
+        match &self.failure {
+            Some(error) if error.kind() != ErrorKind::Timeout => Err(error.clone()),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        (self.failure.as_ref()).is_some_and(|it| it.kind() == ErrorKind::Closed)
+        self.failure
+            .as_ref()
+            .is_some_and(|it| it.kind() == ErrorKind::Closed)
     }
 
     fn has_unsent(&self) -> bool {
-        self.protocol.has_unsent() || self.protocol.has_repeats() && !self.has_failed()
+        self.protocol.has_unsent() || (self.protocol.has_repeats() && !self.has_failed())
     }
 
     /// Whether no message is on its way to a node. Otherwise, asks for a receipt.
     pub(crate) fn settle(&mut self) -> bool {
-        let is_read = (self.outboxes()).fold(true, |all, it| it.confirm(it.sent()) & all);
+        // Do not stop at the first unconfirmed connection, because `confirm` asks for the receipt.
+        let mut is_read = true;
+        for outbox in self.outboxes() {
+            is_read &= outbox.confirm(outbox.sent());
+        }
+
         is_read && !self.is_in_doubt && !self.has_unsent()
     }
 
     pub(crate) fn timeout(&self, time: Duration) -> Error {
-        if let Some(trouble) = self.trouble() {
-            return ErrorKind::Timeout.because(format!("no answer within {time:?}: {trouble}"));
+        if let Some(reason) = self.unreachable_reason() {
+            return ErrorKind::Timeout.because(format!("no answer within {time:?}: {reason}"));
         }
         ErrorKind::Timeout.because(match (&self.failure, &self.outbox) {
             (Some(failure), _) => format!("after {time:?}, {}", failure.text()),
@@ -250,7 +256,11 @@ impl Losses {
     }
 
     fn after(&self, known: u64) -> Option<Error> {
-        self.last.clone().filter(|_| self.count > known)
+        if self.count > known {
+            self.last.clone()
+        } else {
+            None
+        }
     }
 }
 
@@ -267,7 +277,9 @@ impl<P> Shared<P> {
 
     fn notify(&self) {
         let poller = self.lock().poller.take();
-        poller.into_iter().for_each(Waker::wake);
+        if let Some(poller) = poller {
+            poller.wake();
+        }
         self.changed.notify_waiters();
     }
 }
@@ -327,7 +339,10 @@ impl<P: Protocol> Link<P> {
         time: Duration,
         mut attempt: impl FnMut(&mut State<P>) -> Option<Result<T>>,
     ) -> Result<T> {
-        let until = pin!(self.until(|it| attempt(it).or_else(|| it.check().err().map(Err))));
+        let until = pin!(self.until(|state| match attempt(state) {
+            Some(result) => Some(result),
+            None => state.check().err().map(Err),
+        }));
         let result = tokio::time::timeout(time, until).await;
         result.unwrap_or_else(|_| Err(self.lock().timeout(time)))
     }
@@ -344,9 +359,11 @@ impl<P: Protocol> Link<P> {
             if state.is_in_doubt || state.has_unsent() {
                 return None;
             }
-            let is_read = state.outboxes().fold(true, |all, outbox| {
-                outbox.confirm(*goals.entry(outbox.number()).or_insert(outbox.sent())) & all
-            });
+            let mut is_read = true;
+            for outbox in state.outboxes() {
+                let goal = *goals.entry(outbox.number()).or_insert(outbox.sent());
+                is_read &= outbox.confirm(goal);
+            }
             is_read.then_some(Ok(()))
         })
         .await

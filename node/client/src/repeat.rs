@@ -9,14 +9,14 @@ use crate::requests::{Answers, Question, Requests};
 use crate::{Client, Error, Frames, Result};
 
 /// Transient errors. After them, it is safe to repeat a deduplicated or read-only operation.
-pub(crate) const PASSING: &[ErrorKind] = &[Busy, Timeout, NodeLost];
+pub(crate) const TRANSIENT: &[ErrorKind] = &[Busy, Timeout, NodeLost];
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 impl Client {
     pub(crate) async fn send_acked(&self, question: Question) -> Result<Frames> {
         let send = self.session.begin_send()?;
-        let ack = self.ask(Lane::Acks, question, PASSING).await;
+        let ack = self.ask(Lane::Acks, question, TRANSIENT).await;
         ack.inspect_err(|_| send.note_failure())
     }
 
@@ -24,19 +24,19 @@ impl Client {
         &self,
         lane: Lane,
         question: Question,
-        passing: &[ErrorKind],
+        retried: &[ErrorKind],
     ) -> Result<Frames> {
         let link = self.session.lane(lane);
         let attempt = || async { Answers::to(question.clone(), link)?.next().await };
-        self.repeat(link, &question, passing, attempt).await
+        self.repeat(link, &question, retried, attempt).await
     }
 
-    /// Repeats an attempt after the `passing` errors, until the timeout.
+    /// Repeats an attempt after the `retried` errors, until the timeout.
     pub(crate) async fn repeat<T, F: Future<Output = Result<T>>>(
         &self,
         link: &Link<Requests>,
         question: &Question,
-        passing: &[ErrorKind],
+        retried: &[ErrorKind],
         attempt: impl Fn() -> F,
     ) -> Result<T> {
         let mut pause = FIRST_PAUSE;
@@ -44,7 +44,7 @@ impl Client {
         let attempts = async {
             loop {
                 match attempt().await {
-                    Err(error) if self.retries && passing.contains(&error.kind()) => {
+                    Err(error) if self.retries && retried.contains(&error.kind()) => {
                         last = Some(error)
                     }
                     result => return result,
@@ -71,8 +71,8 @@ fn explain(
     last: Option<Error>,
     time: Duration,
 ) -> Error {
-    match (last, link.trouble(), link.node()) {
-        (Some(last), Some(trouble), _) => last.and_because(&trouble),
+    match (last, link.unreachable_reason(), link.node()) {
+        (Some(last), Some(reason), _) => last.and_because(&reason),
         (Some(last), None, _) => last,
         (None, None, Some(node)) if question.queue().is_some() => Timeout.because(format!(
             "{node} has not acked the task within {time:?}: is the queue full? `zmesh queues` \

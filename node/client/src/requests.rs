@@ -28,7 +28,7 @@ const STREAM_BYTES: usize = 1 << 20;
 /// unanswered messages are resent ahead of them.
 const HANDOVER_TICKS: u32 = 3;
 
-/// What decides when an attempt is sent.
+/// Decides when each attempt is sent.
 #[derive(Default)]
 struct Schedule {
     unsent: BTreeSet<u64>,
@@ -39,6 +39,14 @@ struct Schedule {
     handover_ticks: u32,
 }
 
+/// How an attempt has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Succeeded,
+    /// The attempt has got an error, or its caller has given up.
+    Failed,
+}
+
 impl Schedule {
     fn resend(&mut self, number: u64, attempt: &mut Attempt) {
         attempt.connection = None;
@@ -47,11 +55,11 @@ impl Schedule {
     }
 
     /// Called when an attempt is finished. Releases a push that was waiting behind it.
-    fn end(&mut self, number: u64, question: &Question, is_acked: bool) {
+    fn end(&mut self, number: u64, question: &Question, outcome: Outcome) {
         self.handover.remove(&number);
         if let Some(window) = question.queue().and_then(|it| self.windows.get_mut(it)) {
             window.remove(number);
-            if is_acked {
+            if outcome == Outcome::Succeeded {
                 window.note_ack();
             }
             self.unsent.extend(window.release());
@@ -101,7 +109,9 @@ impl Requests {
     /// Returns the number of the new attempt.
     fn add(&mut self, question: Question) -> u64 {
         self.count += 1;
-        self.ids.extend(question.id().map(|it| (it, self.count)));
+        if let Some(id) = question.id() {
+            self.ids.insert((id, self.count));
+        }
         self.attempts.insert(self.count, Attempt::new(question));
         self.schedule.unsent.insert(self.count);
         self.count
@@ -140,7 +150,8 @@ impl Requests {
             return None;
         }
         self.schedule.unsent.remove(&number);
-        self.schedule.end(number, &attempt.question, false);
+        self.schedule
+            .end(number, &attempt.question, Outcome::Failed);
         Some(attempt)
     }
 
@@ -163,14 +174,16 @@ impl Requests {
             let is_unknown = error.unknown_command() == Some(attempt.question.message.at(0));
             if is_unknown && attempt.connection == Some(connection) {
                 attempt.answer(Err(error.clone()));
-                self.schedule.end(*number, &attempt.question, false);
+                self.schedule
+                    .end(*number, &attempt.question, Outcome::Failed);
             }
         }
     }
 
     fn answer_id(&mut self, id: u128, message: &Frames, connection: u64) {
         let mut first = 0;
-        while let Some(&(_, number)) = self.ids.range((id, first)..).next().filter(|it| it.0 == id)
+        while let Some(&(found, number)) = self.ids.range((id, first)..).next()
+            && found == id
         {
             self.answer(number, message.clone(), connection);
             first = number + 1;
@@ -204,18 +217,18 @@ impl Requests {
             }
         }
 
-        let answer = if is_error {
-            Err(Error::of(&message))
+        let (answer, outcome) = if is_error {
+            (Err(Error::of(&message)), Outcome::Failed)
         } else {
-            Ok(message)
+            (Ok(message), Outcome::Succeeded)
         };
         self.unread = self.unread.map(|it| it + size(&answer));
         attempt.answer(answer);
-        self.schedule.end(number, &attempt.question, !is_error);
+        self.schedule.end(number, &attempt.question, outcome);
     }
 
     /// Resends the unanswered messages of retired connections, except requests.
-    fn recall(&mut self) {
+    fn resend_retired(&mut self) {
         for (number, attempt) in &mut self.attempts {
             let is_retired = attempt.connection.is_some() && attempt.connection != self.current;
             if is_retired && !attempt.is_answered && attempt.question.kind != Kind::Request {
@@ -230,7 +243,9 @@ fn size(answer: &Result<Frames>) -> usize {
 }
 
 fn send(question: &Question, number: u64, outbox: &mut Outbox) -> Result<()> {
-    if let Some(feature) = question.feature.filter(|_| !outbox.has_notices()) {
+    if let Some(feature) = question.feature
+        && !outbox.has_notices()
+    {
         let node = outbox.node();
         let text = format!("{feature} needs a newer zmesh than {node} has: upgrade the node");
         return Err(ErrorKind::BadRequest.because(text));
@@ -253,7 +268,9 @@ impl Protocol for Requests {
 
     fn handle_batch(&mut self, batch: Batch) {
         let connection = batch.connection();
-        (batch.detached()).for_each(|it| self.receive(it, connection));
+        for message in batch.detached() {
+            self.receive(message, connection);
+        }
     }
 
     fn handle_tick(&mut self, outbox: &mut Outbox) {
@@ -270,7 +287,7 @@ impl Protocol for Requests {
         });
         schedule.handover_ticks = schedule.handover_ticks.saturating_add(1);
         if !schedule.handover.is_empty() && schedule.handover_ticks >= HANDOVER_TICKS {
-            self.recall();
+            self.resend_retired();
         }
     }
 
@@ -278,29 +295,31 @@ impl Protocol for Requests {
         self.current = None;
         self.schedule.close_windows();
         if outbox.notice() == Notice::Unreachable {
-            return self.recall();
+            return self.resend_retired();
         }
         let is_open = |it: &Attempt| it.connection == Some(outbox.number()) && !it.is_answered;
         let acked = self
             .attempts
             .iter()
-            .filter(|it| is_open(it.1))
-            .filter(|it| it.1.question.id().is_some());
+            .filter(|(_, attempt)| is_open(attempt) && attempt.question.id().is_some());
         self.schedule
             .handover
             .extend(acked.map(|(number, _)| *number));
     }
 
     fn tick_retired(&mut self, outbox: &mut Outbox) -> bool {
-        (self.attempts.values()).all(|it| it.connection != Some(outbox.number()))
+        self.attempts
+            .values()
+            .all(|it| it.connection != Some(outbox.number()))
     }
 
     fn handle_loss(&mut self, loss: &Loss) {
-        if self.current.take_if(|it| *it == loss.connection).is_some() {
+        if self.current == Some(loss.connection) {
+            self.current = None;
             self.schedule.close_windows();
         }
         let attempts = self.attempts.iter_mut();
-        for (number, attempt) in attempts.filter(|it| it.1.connection == Some(loss.connection)) {
+        for (number, attempt) in attempts.filter(|(_, it)| it.connection == Some(loss.connection)) {
             if !attempt.is_answered && (loss.is_closed || attempt.question.id().is_some()) {
                 self.schedule.resend(*number, attempt)
             } else {

@@ -71,11 +71,11 @@ impl State<Unacked> {
                 Some(outbox.send(message))
             }
             _ if self.protocol.limit == 0 => None,
-            _ => Some(self.keep(Frames::new(message))),
+            _ => Some(self.enqueue(Frames::new(message))),
         }
     }
 
-    fn keep(&mut self, message: Frames) -> Result<()> {
+    fn enqueue(&mut self, message: Frames) -> Result<()> {
         self.check()?;
         let bytes = self.protocol.bytes + memory(&message);
         let limit = self.protocol.limit;

@@ -103,12 +103,12 @@ pub(crate) struct Report {
 /// Combines the reports of the links, and tells the program and the log of changes.
 #[derive(Debug)]
 pub(crate) struct Health {
-    board: Mutex<Board>,
+    inner: Mutex<HealthState>,
     observer: Observer,
 }
 
 #[derive(Debug)]
-struct Board {
+struct HealthState {
     /// The latest report of each link.
     reports: BTreeMap<u64, Report>,
     links: u64,
@@ -119,10 +119,10 @@ struct Board {
     restart: Restart,
     /// When the last orderly restart has ended.
     restarted_at: Option<Instant>,
-    untold: VecDeque<News>,
-    /// Whether a thread is delivering `untold`. Only one thread does so at a time, to keep the
+    pending: VecDeque<Notification>,
+    /// Whether a thread is delivering `pending`. Only one thread does so at a time, to keep the
     /// order.
-    is_telling: bool,
+    is_notifying: bool,
 }
 
 /// An orderly restart lasts from `leaving` to `ready`.
@@ -134,14 +134,14 @@ enum Restart {
 }
 
 #[derive(Debug)]
-enum News {
+enum Notification {
     Event(Status),
-    Line(Status),
+    Log(Status),
 }
 
 impl Health {
     pub(crate) fn new(observer: Observer) -> Self {
-        let board = Mutex::new(Board {
+        let inner = Mutex::new(HealthState {
             reports: BTreeMap::new(),
             links: 0,
             status: Status::new(State::Disconnected, "no node has accepted the client yet"),
@@ -149,10 +149,10 @@ impl Health {
             warned: None,
             restart: Restart::None,
             restarted_at: None,
-            untold: VecDeque::new(),
-            is_telling: false,
+            pending: VecDeque::new(),
+            is_notifying: false,
         });
-        Self { board, observer }
+        Self { inner, observer }
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -170,36 +170,36 @@ impl Health {
 
     /// Returns the number under which a new link reports.
     pub(crate) fn add_link(&self) -> u64 {
-        let mut board = self.lock();
-        board.links += 1;
-        board.links
+        let mut inner = self.lock();
+        inner.links += 1;
+        inner.links
     }
 
     pub(crate) fn report(&self, link: u64, report: Report) {
-        self.update(|board| {
-            board.reports.insert(link, report);
-            board.combine();
+        self.update(|inner| {
+            inner.reports.insert(link, report);
+            inner.combine();
         });
     }
 
     pub(crate) fn forget(&self, link: u64) {
-        self.update(|board| {
-            board.reports.remove(&link);
-            board.combine();
+        self.update(|inner| {
+            inner.reports.remove(&link);
+            inner.combine();
         });
     }
 
     pub(crate) fn close(&self) {
         let status = Status::new(State::Closed, "the program has closed the client");
-        self.update(|board| board.change(status));
+        self.update(|inner| inner.change(status));
     }
 
     /// Logs the suppressed warning if a restarting node has stayed away too long.
     pub(crate) fn tick(&self, now: Instant) {
-        self.update(|board| {
-            if matches!(board.restart, Restart::AwaySince(it) if now >= it + RESTART_TIME) {
-                board.restart = Restart::None;
-                board.write_log();
+        self.update(|inner| {
+            if matches!(inner.restart, Restart::AwaySince(it) if now >= it + RESTART_TIME) {
+                inner.restart = Restart::None;
+                inner.write_log();
             }
         });
     }
@@ -207,39 +207,42 @@ impl Health {
     /// Whether an orderly restart, which is already logged, explains an interruption that began at
     /// this time.
     pub(crate) fn has_restarted_since(&self, begin: Instant) -> bool {
-        let board = self.lock();
-        board.restart != Restart::None || board.restarted_at.is_some_and(|it| it >= begin)
+        let inner = self.lock();
+        inner.restart != Restart::None || inner.restarted_at.is_some_and(|it| it >= begin)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, HealthState> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Applies a change, and delivers the resulting news. The observer runs without the lock,
-    /// because it may ask for the status.
-    fn update(&self, change: impl FnOnce(&mut Board)) {
-        let mut board = self.lock();
-        change(&mut board);
-        if std::mem::replace(&mut board.is_telling, true) {
+    /// Applies a change, and delivers the resulting notifications. The observer runs without the
+    /// lock, because it may ask for the status.
+    fn update(&self, change: impl FnOnce(&mut HealthState)) {
+        let mut inner = self.lock();
+        change(&mut inner);
+        if inner.is_notifying {
             return;
         }
+        inner.is_notifying = true;
 
-        while let Some(news) = board.untold.pop_front() {
-            drop(board);
-            match news {
-                News::Event(status) => self.observer.tell(Event::Status(status)),
-                News::Line(status) if matches!(status.state, State::Ready | State::Leaving) => {
+        while let Some(notification) = inner.pending.pop_front() {
+            drop(inner);
+            match notification {
+                Notification::Event(status) => self.observer.emit(Event::Status(status)),
+                Notification::Log(status)
+                    if matches!(status.state, State::Ready | State::Leaving) =>
+                {
                     tracing::info!("{status}");
                 }
-                News::Line(status) => tracing::warn!("{status}"),
+                Notification::Log(status) => tracing::warn!("{status}"),
             }
-            board = self.lock();
+            inner = self.lock();
         }
-        board.is_telling = false;
+        inner.is_notifying = false;
     }
 }
 
-impl Board {
+impl HealthState {
     fn combine(&mut self) {
         let reports = self.reports.values();
         if let Some(best) = reports.max_by_key(|it| (it.is_informed, it.status.state.rank())) {
@@ -253,15 +256,17 @@ impl Board {
             return;
         }
         if status.state != self.status.state {
-            self.cuts += u64::from(status.state == State::Unreachable);
-            self.untold.push_back(News::Event(status.clone()));
+            if status.state == State::Unreachable {
+                self.cuts += 1;
+            }
+            self.pending.push_back(Notification::Event(status.clone()));
         }
         self.status = status;
     }
 
     fn write_log(&mut self) {
         let is_restarting = self.restart != Restart::None;
-        let is_news = match self.status.state {
+        let should_log = match self.status.state {
             State::Closed => false,
             State::Ready => {
                 if is_restarting {
@@ -285,8 +290,9 @@ impl Board {
                 self.warned.replace(state) != Some(state)
             }
         };
-        if is_news {
-            self.untold.push_back(News::Line(self.status.clone()));
+        if should_log {
+            self.pending
+                .push_back(Notification::Log(self.status.clone()));
         }
     }
 }

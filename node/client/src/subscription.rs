@@ -19,7 +19,7 @@ use zmesh_handshake::printable;
 
 use self::feed::Feed;
 use self::gaps::Gaps;
-use self::opening::{subscription, widest};
+use self::opening::{subscribe_message, unsubscribe_message, widest};
 use self::reconciler::Reconciler;
 use self::terms::Terms;
 pub use self::watcher::{Change, Watcher};
@@ -132,13 +132,13 @@ impl Subscription {
         let unique = format!("\0{:032x}", self.id).into_bytes();
         self.permitted.truncate(MAX_PREFIX_BYTES - unique.len());
         let end = self.end.insert([&self.permitted[..], &unique].concat());
-        let mut farewell = Vec::new();
+        let mut drain_messages = Vec::new();
         if self.kind != Kind::Member {
             let cancelled = self.prefixes.iter().chain([&*end]);
-            farewell.extend(cancelled.map(|it| subscription(it, false)));
-            farewell.extend([READY, end].map(|it| subscription(it, true)));
+            drain_messages.extend(cancelled.map(|it| unsubscribe_message(it)));
+            drain_messages.extend([READY, end].map(|it| subscribe_message(it)));
         }
-        self.terms.drain(&farewell);
+        self.terms.drain(&drain_messages);
     }
 
     /// How many messages the nodes have dropped up to the last received message, usually because
@@ -167,7 +167,7 @@ impl Subscription {
                 bytes += frames.bytes() + size_of::<Message>();
                 if self.kind == Kind::Watcher {
                     self.reconcile(frames)?;
-                } else if !self.takes_notice(&frames)? {
+                } else if !self.handle_notice(&frames)? {
                     self.early.push_back(Message(frames));
                 }
             }
@@ -176,7 +176,7 @@ impl Subscription {
 
         let confirmed = timeout(time, confirmed).await;
         confirmed.unwrap_or_else(|_| Err(self.terms.with_current(|it, _| it.timeout(time))))?;
-        self.terms.standbys().await;
+        self.terms.await_standbys().await;
         Ok(())
     }
 
@@ -191,7 +191,7 @@ impl Subscription {
         }
         Poll::Ready(loop {
             match ready!(self.terms.poll_next(context, self.is_ready)) {
-                Ok(frames) if frames.at(0).starts_with(b"$") && self.takes_notice(&frames)? => {}
+                Ok(frames) if frames.at(0).starts_with(b"$") && self.handle_notice(&frames)? => {}
                 Ok(frames) => break Ok(Some(Message(frames))),
                 Err(error) if error.kind() == ErrorKind::Closed => break Ok(None),
                 Err(error) => break Err(error),
@@ -200,7 +200,7 @@ impl Subscription {
     }
 
     /// Handles the message if it is a notice. Returns whether to hide it from the program.
-    fn takes_notice(&mut self, frames: &Frames) -> Result<bool> {
+    fn handle_notice(&mut self, frames: &Frames) -> Result<bool> {
         if matches!(frames.at(0), READY | DENIED | SUBSCRIBED | SYNCED)
             && self.gaps.take_interruption()
         {
@@ -209,8 +209,8 @@ impl Subscription {
         match frames.at(0) {
             TERM => self.terms.handle_mark(frames),
             READY if self.end.as_deref() == Some(frames.at(1)) => self.terms.note_drained(),
-            READY => return Ok(self.takes_ready(frames.at(1))),
-            DENIED => return self.takes_denied(frames),
+            READY => return Ok(self.handle_ready(frames.at(1))),
+            DENIED => return self.handle_denied(frames),
             _ if self.kind == Kind::Raw => return Ok(false),
             SYNCED if frames.at(1) == AFTER_GAP => self.note_ready(),
             SYNCED => self.terms.note_drained(),
@@ -253,16 +253,20 @@ impl Subscription {
     /// Called when every node knows the subscription.
     fn note_ready(&mut self) {
         let was_ready = std::mem::replace(&mut self.is_ready, true);
-        if matches!(self.kind, Kind::Subscriber | Kind::Member)
-            && self.is_from_working_connection()
-            && let Some(since) = self.gaps.end()
+        let reports_gaps = matches!(self.kind, Kind::Subscriber | Kind::Member);
+        if !reports_gaps || !self.is_from_working_connection() {
+            return;
+        }
+
+        let gap_since = self.gaps.end();
+        if let Some(since) = gap_since
             && was_ready
         {
             self.gaps.report(since, &self.prefixes);
         }
     }
 
-    fn takes_ready(&mut self, prefix: &[u8]) -> bool {
+    fn handle_ready(&mut self, prefix: &[u8]) -> bool {
         if self.prefixes.iter().any(|it| prefix.starts_with(it)) {
             if self.kind != Kind::Subscriber || self.is_from_working_connection() {
                 self.awaited.remove(prefix);
@@ -279,7 +283,7 @@ impl Subscription {
         self.kind != Kind::Raw
     }
 
-    fn takes_denied(&mut self, frames: &Frames) -> Result<bool> {
+    fn handle_denied(&mut self, frames: &Frames) -> Result<bool> {
         let prefix = frames.at(1);
         let parts = frames.iter().skip(2);
         let is_name = self.name.as_deref() == Some(prefix);

@@ -12,7 +12,7 @@ pub use self::node::Node;
 use crate::Options;
 
 /// The host-specific settings that `zmesh init` writes. Flags replace them.
-const OF_HOSTS: [&str; 5] = ["bind", "port", "advertise", "seed", "data-dir"];
+const HOST_SETTINGS: [&str; 5] = ["bind", "port", "advertise", "seed", "data-dir"];
 
 /// A mesh of test nodes, each with its own data directory. Dropping the mesh kills the nodes, and
 /// removes their data.
@@ -57,9 +57,11 @@ impl Mesh {
 
     /// Like [`Self::options`], for a client of only these addresses.
     pub fn options_for(&self, addresses: impl Into<String>) -> Options {
-        self.server_key
-            .iter()
-            .fold(Options::new(addresses), Options::server_key_file)
+        let options = Options::new(addresses);
+        match &self.server_key {
+            Some(path) => options.server_key_file(path),
+            None => options,
+        }
     }
 
     fn empty() -> io::Result<Self> {
@@ -111,11 +113,13 @@ impl Mesh {
 
         let file = out.join("node1.invalid.toml");
         let settings = fs::read_to_string(&file)?;
-        let is_of_host = |line: &str| {
+        let is_host_setting = |line: &str| {
             line.split_once(" = ")
-                .is_some_and(|it| OF_HOSTS.contains(&it.0))
+                .is_some_and(|(key, _)| HOST_SETTINGS.contains(&key))
         };
-        let shared = settings.split_inclusive('\n').filter(|it| !is_of_host(it));
+        let shared = settings
+            .split_inclusive('\n')
+            .filter(|it| !is_host_setting(it));
         fs::write(&file, String::from_iter(shared))?;
         Ok(file)
     }

@@ -9,21 +9,21 @@ use std::task::{Context, Poll, ready};
 
 use crate::client::Lane;
 use crate::link::Link;
-use crate::repeat::PASSING;
+use crate::repeat::TRANSIENT;
 use crate::requests::{Answers, Question, Requests, Series};
 use crate::{Client, ErrorKind, Frames, Message, Result};
 
 type Map = BTreeMap<Vec<u8>, Frames>;
 
 /// How many of the client's permits a get takes. A prefix get asks all nodes, and may be large.
-const TOPIC_TURNS: u32 = 1;
-const PREFIX_TURNS: u32 = 2;
+const TOPIC_PERMITS: u32 = 1;
+const PREFIX_PERMITS: u32 = 2;
 
 impl Client {
     /// The last value of each topic with this prefix.
     pub async fn get(&self, prefix: impl AsRef<[u8]>) -> Result<BTreeMap<Vec<u8>, Frames>> {
         let question = Question::get(("$zmesh.get", prefix.as_ref()));
-        self.read(question, PREFIX_TURNS).await
+        self.read(question, PREFIX_PERMITS).await
     }
 
     /// Like [`Self::get`], but returns a map whose topics can be looked up by text as well as
@@ -36,7 +36,7 @@ impl Client {
     pub async fn value(&self, topic: impl AsRef<[u8]>) -> Result<Option<Frames>> {
         let topic = topic.as_ref();
         let question = Question::get(("$zmesh.get-topic", topic)).needing("a get of one topic");
-        let mut values = match self.read(question, TOPIC_TURNS).await {
+        let mut values = match self.read(question, TOPIC_PERMITS).await {
             // Nodes of 0.2.0 and earlier know only prefixes.
             Err(error) if error.kind() == ErrorKind::BadRequest => self.get(topic).await?,
             values => values?,
@@ -60,14 +60,14 @@ impl Client {
     #[doc(hidden)]
     pub async fn storage(&self, topic: impl AsRef<[u8]>) -> Result<String> {
         let question = Question::with_id("$zmesh.storage", self.session.new_id(), topic.as_ref());
-        let answer = self.ask(Lane::Reads, question, PASSING).await?;
+        let answer = self.ask(Lane::Reads, question, TRANSIENT).await?;
         Ok(answer.text(2).into_owned())
     }
 
-    async fn read(&self, question: Question, turns: u32) -> Result<Map> {
+    async fn read(&self, question: Question, permits: u32) -> Result<Map> {
         let link = self.session.lane(Lane::Gets);
         let attempt = || async {
-            let _turn = self.session.gets.acquire_many(turns).await;
+            let _permit = self.session.gets.acquire_many(permits).await;
             let mut answers = Answers::to(question.clone(), link)?;
             let mut values = Map::new();
             while let Some(message) = value(answers.next().await?) {
@@ -75,7 +75,7 @@ impl Client {
             }
             Ok(values)
         };
-        self.repeat(link, &question, PASSING, attempt).await
+        self.repeat(link, &question, TRANSIENT, attempt).await
     }
 }
 

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 
 use super::page::Page;
 use crate::client::Lane;
-use crate::repeat::PASSING;
+use crate::repeat::TRANSIENT;
 use crate::requests::{Answers, Question};
 use crate::{Client, ErrorKind, Event, Result};
 
@@ -28,7 +28,7 @@ pub(super) async fn run(
     client.retries = true;
     let mut is_stalled = false;
     while let Ok(room) = pages.reserve().await {
-        let turn = client.session.reads.acquire().await;
+        let permit = client.session.reads.acquire().await;
         match read(&client, &topic, &cursor).await {
             Ok(page) => {
                 is_stalled = false;
@@ -36,7 +36,7 @@ pub(super) async fn run(
                     page.end().clone_into(&mut cursor);
                     let is_gap = page.is_gap();
                     room.send(Ok(page));
-                    drop(turn);
+                    drop(permit);
                     // A program may take long to handle a gap. If the next page were read now, the
                     // messages after it could be gone by then, causing another gap. So send an
                     // empty page, which blocks reading until the program asks for more.
@@ -45,9 +45,10 @@ pub(super) async fn run(
                     }
                 }
             }
-            Err(error) if PASSING.contains(&error.kind()) => {
-                if !std::mem::replace(&mut is_stalled, true) {
-                    client.session.nodes.observer.tell(Event::Stalled(error));
+            Err(error) if TRANSIENT.contains(&error.kind()) => {
+                if !is_stalled {
+                    is_stalled = true;
+                    client.session.nodes.observer.emit(Event::Stalled(error));
                 }
             }
             Err(error) => return room.send(Err(error)),
@@ -69,5 +70,5 @@ pub(super) async fn read(client: &Client, topic: &[u8], cursor: &str) -> Result<
             answer => answer.map(Page::of),
         }
     };
-    client.repeat(link, &question, PASSING, attempt).await
+    client.repeat(link, &question, TRANSIENT, attempt).await
 }

@@ -10,22 +10,22 @@ const SYNC_TICKS: u32 = 5 * TICKS_PER_SECOND;
 
 /// What a node knows of the worker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Membership {
     #[default]
     Unknown,
     /// The worker has registered with this credit.
-    Joined(usize),
+    Joined { credit: usize },
     /// The worker has left, and has waited this many ticks for the jobs still in transit.
-    Syncing(u32),
+    Syncing { ticks: u32 },
     /// The worker has left. No job arrives once the node has confirmed this many messages.
-    Left(u64),
+    Left { sent: u64 },
 }
 
 #[derive(Default)]
 pub(super) struct Channel {
     /// The number of the connection, or 0 before it opens.
     pub(super) connection: u64,
-    pub(super) standing: Standing,
+    pub(super) membership: Membership,
     /// The message number of the first registration, until the node has read it.
     pub(super) registration: Option<u64>,
     /// How many jobs from this connection are waiting or running.
@@ -45,41 +45,47 @@ impl Channel {
 
     /// Tells the node to send no more jobs.
     pub(super) fn leave(&mut self, registration: &Registration, outbox: &mut Outbox) {
-        if !matches!(self.standing, Standing::Joined(_)) {
+        if !matches!(self.membership, Membership::Joined { .. }) {
             return;
         }
-        // These are shorter than the registration, so they are within the limits.
+        // These messages are shorter than the registration, so they are within the node's limits.
         if outbox.notice() != Notice::Leaving {
-            (registration.leaving.iter()).for_each(|it| drop(outbox.send(it)));
+            for message in &registration.leaving {
+                let _ = outbox.send(message);
+            }
         }
-        self.standing = if outbox.has_notices() && outbox.send(&(SYNC, "1")).is_ok() {
-            Standing::Syncing(0)
+        self.membership = if outbox.has_notices() && outbox.send(&(SYNC, "1")).is_ok() {
+            Membership::Syncing { ticks: 0 }
         } else {
-            Standing::Left(outbox.sent())
+            Membership::Left {
+                sent: outbox.sent(),
+            }
         };
     }
 
     pub(super) fn note_synced(&mut self) {
-        if let Standing::Syncing(_) = self.standing {
-            self.standing = Standing::Left(0);
+        if let Membership::Syncing { .. } = self.membership {
+            self.membership = Membership::Left { sent: 0 };
         }
     }
 
     pub(super) fn tick(&mut self, outbox: &Outbox) {
-        self.standing = match self.standing {
-            Standing::Syncing(SYNC_TICKS) => Standing::Left(outbox.sent()),
-            Standing::Syncing(ticks) => Standing::Syncing(ticks + 1),
+        self.membership = match self.membership {
+            Membership::Syncing { ticks: SYNC_TICKS } => Membership::Left {
+                sent: outbox.sent(),
+            },
+            Membership::Syncing { ticks } => Membership::Syncing { ticks: ticks + 1 },
             other => other,
         };
     }
 
     /// Whether the last job has arrived. Also true if the node is silent.
     pub(super) fn has_left(&self, outbox: &mut Outbox) -> bool {
-        match self.standing {
-            Standing::Unknown => true,
-            Standing::Joined(_) => false,
-            Standing::Syncing(_) => outbox.is_silent(),
-            Standing::Left(count) => outbox.is_silent() || outbox.confirm(count),
+        match self.membership {
+            Membership::Unknown => true,
+            Membership::Joined { .. } => false,
+            Membership::Syncing { .. } => outbox.is_silent(),
+            Membership::Left { sent } => outbox.is_silent() || outbox.confirm(sent),
         }
     }
 }

@@ -22,10 +22,11 @@ impl Link<Jobs> {
     pub(crate) fn poll_job(&self, context: &Context<'_>) -> Poll<Option<Result<(Job, Frames)>>> {
         self.poll_until(context, |state| {
             let next = take_job(state)?.transpose();
-            if let Some(Err(_)) = next
-                && std::mem::replace(&mut state.protocol.is_error_streamed, true)
-            {
-                return Some(None);
+            if let Some(Err(_)) = next {
+                if state.protocol.is_error_streamed {
+                    return Some(None);
+                }
+                state.protocol.is_error_streamed = true;
             }
             Some(next)
         })
@@ -73,7 +74,10 @@ impl Link<Jobs> {
                 _ => error,
             });
         }
-        earlier_losses.map_or(Ok(()), |it| self.lock().losses.report(it))
+        match earlier_losses {
+            Some(known) => self.lock().losses.report(known),
+            None => Ok(()),
+        }
     }
 
     /// Ends a job. `outcome` builds the report from the job's latest id.
@@ -84,15 +88,21 @@ impl Link<Jobs> {
             return;
         }
 
-        let held = (!jobs.is_expired(&job)).then(|| jobs.held.remove(unmarked(&job.id)));
+        let held = if jobs.is_expired(&job) {
+            None
+        } else {
+            jobs.held.remove(unmarked(&job.id))
+        };
         let was_full = jobs.is_overbooked();
         jobs.running -= 1;
-        jobs.uncount(&job);
+        jobs.decrement_open(&job);
 
         let frees_topic = jobs.topics.end(&job) && !jobs.waiting.is_empty();
-        match held.flatten() {
+        match held {
             Some(held) => {
-                jobs.overruns.count += u64::from(has_passed(held.deadline));
+                if has_passed(held.deadline) {
+                    jobs.overruns.count += 1;
+                }
                 jobs.report(held.connection, outcome(&held.id));
             }
             None => jobs.report(job.connection, outcome(&job.id)),
@@ -110,7 +120,10 @@ impl Jobs {
         if self.is_overbooked() {
             return None;
         }
-        let next = (self.waiting.iter()).position(|(_, body)| self.topics.admits(body))?;
+        let next = self
+            .waiting
+            .iter()
+            .position(|(_, body)| self.topics.admits(body))?;
         let (job, body) = self.waiting.remove(next)?;
         self.waiting_bytes -= job.id.len() + body.bytes();
         Some((job, body))
@@ -130,7 +143,7 @@ impl Jobs {
     /// Ends a request whose caller no longer waits.
     fn skip(&mut self, job: &Job) {
         self.held.remove(unmarked(&job.id));
-        self.uncount(job);
+        self.decrement_open(job);
         self.report(job.connection, Frames::new([EXPIRED, &job.id]));
     }
 }
@@ -141,8 +154,12 @@ fn are_outcomes_at_risk(state: &mut State<Jobs>) -> bool {
         .map(|it| (it.number(), it.confirmed()))
         .collect();
     state.protocol.channels().any(|channel| {
-        let own = confirmed.iter().find(|it| it.0 == channel.connection);
-        channel.outcomes.are_at_risk(own.map_or(0, |it| it.1))
+        let own = confirmed
+            .iter()
+            .find(|(connection, _)| *connection == channel.connection);
+        channel
+            .outcomes
+            .are_at_risk(own.map_or(0, |(_, count)| *count))
     })
 }
 
@@ -162,9 +179,18 @@ fn take_job(state: &mut State<Jobs>) -> Option<Result<Option<(Job, Frames)>>> {
     }
 
     let jobs = &mut state.protocol;
-    let has_left = jobs.waiting.is_empty()
-        && jobs.is_stopping()
-        && (state.outbox.iter_mut().chain(&mut state.retired))
-            .all(|it| jobs.channel(it.number()).has_left(it));
-    has_left.then(|| jobs.error.clone().map_or(Ok(None), Err))
+    if !jobs.waiting.is_empty() || !jobs.is_stopping() {
+        return None;
+    }
+
+    let mut outboxes = state.outbox.iter_mut().chain(&mut state.retired);
+    let has_left = outboxes.all(|outbox| jobs.channel(outbox.number()).has_left(outbox));
+    if !has_left {
+        return None;
+    }
+
+    match &jobs.error {
+        Some(error) => Some(Err(error.clone())),
+        None => Some(Ok(None)),
+    }
 }

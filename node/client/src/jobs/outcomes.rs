@@ -102,8 +102,8 @@ impl Outcomes {
             .done
             .drain(..)
             .chain(other.rejected.drain(..))
-            .filter(|it| it.0.elapsed() < RESEND_TIME);
-        self.repeats.extend(recent.map(|it| it.1));
+            .filter(|(sent_at, _)| sent_at.elapsed() < RESEND_TIME);
+        self.repeats.extend(recent.map(|(_, outcome)| outcome));
     }
 
     /// Takes over the outcomes of a connection that has ended.
@@ -115,7 +115,8 @@ impl Outcomes {
 
     /// Called when a task is redelivered. Resending its rejection would override the new outcome.
     pub(super) fn forget_rejection(&mut self, task: &[u8]) {
-        self.rejected.retain(|it| unmarked(it.1.at(1)) != task);
+        self.rejected
+            .retain(|(_, outcome)| unmarked(outcome.at(1)) != task);
     }
 
     /// If the error refuses a newer command, queues the outcome in an older form and returns true.

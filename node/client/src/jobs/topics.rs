@@ -22,7 +22,10 @@ impl BusyTopics {
 
     /// Returns whether the job has kept a topic busy.
     pub(super) fn end(&mut self, job: &Job) -> bool {
-        job.topic.as_ref().is_some_and(|it| self.0.remove(it))
+        match &job.topic {
+            Some(topic) => self.0.remove(topic),
+            None => false,
+        }
     }
 }
 

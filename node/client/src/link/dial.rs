@@ -23,7 +23,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 /// How many refusals in a row count as final. A node that dies during a handshake looks as if it
 /// refused the key, but only once.
-const REFUSALS: u32 = 2;
+const MAX_REFUSALS: u32 = 2;
 /// A subscriber connects to at most this many hosts of a name: one delivers, and two stand by.
 const MAX_HOSTS: usize = 3;
 
@@ -87,7 +87,7 @@ impl Dialer {
     }
 
     /// Whether this is one of several dialers from [`Self::each`].
-    pub(super) fn has_rivals(&self) -> bool {
+    pub(super) fn has_siblings(&self) -> bool {
         self.instances.len() > 1
     }
 
@@ -122,16 +122,16 @@ impl Dialer {
     ) -> Opened {
         self.claim(&[]);
         let mut refusals = 0;
-        let mut patience = HANDSHAKE_TIMEOUT;
+        let mut handshake_timeout = HANDSHAKE_TIMEOUT;
         loop {
-            let round = self.round(last, patience).await;
+            let round = self.round(last, handshake_timeout).await;
             let is_ready = |it: &Opened| it.connection.outbox.notice() == Notice::Ready;
             if !round.as_ref().is_ok_and(is_ready) {
                 count_failure();
             }
 
             let errors = match round {
-                Ok(it) if !is_ready(&it) && is_connected() => Vec::new(),
+                Ok(opened) if !is_ready(&opened) && is_connected() => Vec::new(),
                 Ok(opened) if !self.instances.is_empty() => return opened,
                 Ok(opened) => {
                     *self.nodes.preferred() = opened.connection.outbox.peer.target;
@@ -144,11 +144,16 @@ impl Dialer {
             // The node that has accepted the client before may only be restarting.
             let is_final = last.is_none() || errors.iter().all(|it| is_refusal(&it));
             let refusal = errors.iter().find(is_refusal).filter(|_| is_final);
-            refusals = refusal.map_or(0, |_| REFUSALS.min(refusals + 1));
+            refusals = match refusal {
+                Some(_) => MAX_REFUSALS.min(refusals + 1),
+                None => 0,
+            };
 
             match refusal {
                 _ if is_connected() => sleep(IDLE_PAUSE).await,
-                Some(it) if refusals == REFUSALS || it.kind() == Denied => report(it.clone()),
+                Some(error) if refusals == MAX_REFUSALS || error.kind() == Denied => {
+                    report(error.clone())
+                }
                 _ => {
                     let reasons = errors
                         .iter()
@@ -161,20 +166,24 @@ impl Dialer {
             }
 
             // Allow more time in the next round, because the line may be slow.
-            patience = (2 * patience).min(4 * HANDSHAKE_TIMEOUT);
+            handshake_timeout = (2 * handshake_timeout).min(4 * HANDSHAKE_TIMEOUT);
             pause().await;
         }
     }
 
     /// Tries each socket address of each node once, and prefers a ready node. If no node accepts,
     /// returns one error per node.
-    async fn round(&self, last: Option<Target>, patience: Duration) -> Result<Opened, Vec<Error>> {
+    async fn round(
+        &self,
+        last: Option<Target>,
+        handshake_timeout: Duration,
+    ) -> Result<Opened, Vec<Error>> {
         let start = Start {
             target: last.unwrap_or_else(|| *self.nodes.preferred()),
             is_last: last.is_some(),
             shift: self.slot,
         };
-        let open = |target, has_choice| self.clone().open(target, has_choice, patience);
+        let open = |target, has_choice| self.clone().open(target, has_choice, handshake_timeout);
         let mut round = Round::new(&self.nodes.addresses, self.choice.clone(), start);
         let mut errors = BTreeMap::<_, Error>::new();
         let mut fallback = None;
@@ -186,16 +195,16 @@ impl Dialer {
                 Outcome::Tried(opened) => opened,
             };
             match opened {
-                Ok(it) if it.connection.outbox.notice() == Notice::Ready => {
-                    let peer = &it.connection.outbox.peer;
+                Ok(opened) if opened.connection.outbox.notice() == Notice::Ready => {
+                    let peer = &opened.connection.outbox.peer;
                     if self.claim(&peer.metadata) {
-                        return Ok(it);
+                        return Ok(opened);
                     }
                     let text = format!("{}: another address leads to the same node", peer.address);
                     errors.insert(index, Timeout.because(text));
                     is_taken = true;
                 }
-                Ok(it) => fallback = fallback.or(Some(it)),
+                Ok(opened) => fallback = fallback.or(Some(opened)),
                 // Keep a refusal: it says more than the failure of another address of the same
                 // name.
                 Err(_) if errors.get(&index).is_some_and(|it| it.kind() != Timeout) => {}
@@ -211,11 +220,16 @@ impl Dialer {
         fallback.ok_or_else(|| errors.into_values().collect())
     }
 
-    async fn open(self, target: Target, has_choice: bool, patience: Duration) -> Result<Opened> {
+    async fn open(
+        self,
+        target: Target,
+        has_choice: bool,
+        handshake_timeout: Duration,
+    ) -> Result<Opened> {
         let attempt = Attempt {
             nodes: &self.nodes,
             target,
-            patience,
+            handshake_timeout,
         };
         // The links from `each` need no monitor, because the nodes choose which link delivers.
         let monitor = if has_choice && self.socket_type != DEALER && self.instances.is_empty() {
@@ -224,7 +238,11 @@ impl Dialer {
             None
         };
         let monitor = monitor.filter(|it| it.outbox.has_notices());
-        let properties: Vec<_> = self.property.iter().map(|it| (it.0, &it.1[..])).collect();
+        let properties: Vec<_> = self
+            .property
+            .iter()
+            .map(|(name, value)| (*name, &value[..]))
+            .collect();
         let mut connection = attempt.open(self.socket_type, &properties).await?;
         if let Some(monitor) = &monitor {
             connection.outbox.note(monitor.outbox.notice());

@@ -32,7 +32,7 @@ const LINGER_TICKS: u32 = 10 * TICKS_PER_SECOND;
 const RESET_TICKS: u32 = TICKS_PER_SECOND / 2;
 
 /// The longest silence before another node is tried.
-const MAX_PATIENCE: u32 = 8 * SILENT_TICKS;
+const MAX_SILENCE_TICKS: u32 = 8 * SILENT_TICKS;
 
 pub(super) fn spawn<P: Protocol>(dialer: Dialer, shared: Arc<Shared<P>>) {
     let runtime = dialer.nodes.runtime.clone();
@@ -49,7 +49,7 @@ pub(super) fn spawn<P: Protocol>(dialer: Dialer, shared: Arc<Shared<P>>) {
         node: None,
         connections: 0,
         ticks: 0,
-        patience: SILENT_TICKS,
+        silence_limit: SILENT_TICKS,
         lingered: None,
     };
     runtime.spawn(driver.run(phase));
@@ -65,6 +65,14 @@ enum End {
     Broken,
 }
 
+/// A connection that its node has closed. A leaving node still reads from it, whereas the host of a
+/// dead node resets it.
+struct Former {
+    outbox: Outbox,
+    /// The ticks since the node has closed the connection.
+    ticks: u32,
+}
+
 /// Invariant: there is an inbox for each outbox of the state, the oldest first.
 struct Driver<P: Protocol> {
     dialer: Dialer,
@@ -76,16 +84,14 @@ struct Driver<P: Protocol> {
     search: Option<Pin<Box<dyn Future<Output = Opened> + Send>>>,
     /// Tells the search whether the current connection works.
     is_connected: Arc<AtomicBool>,
-    /// A connection that its node has closed, with the ticks since then. A leaving node still reads
-    /// from it, whereas the host of a dead node resets it.
-    former: Option<(Outbox, u32)>,
+    former: Option<Former>,
     /// The node of the last connection.
     node: Option<Target>,
     connections: u64,
     /// The ticks since the last connect.
     ticks: u32,
     /// After this many silent ticks, the link tries another connection.
-    patience: u32,
+    silence_limit: u32,
     /// The ticks since the link was told to end.
     lingered: Option<u32>,
 }
@@ -127,7 +133,10 @@ impl<P: Protocol> Driver<P> {
             }
         }
 
-        let alive = (state.outbox.as_ref()).filter(|it| it.quiet_ticks() < self.patience);
+        let alive = state
+            .outbox
+            .as_ref()
+            .filter(|it| it.quiet_ticks() < self.silence_limit);
         let notice = alive.map(Outbox::notice);
         if notice.is_some() {
             state.failure = None;
@@ -135,25 +144,30 @@ impl<P: Protocol> Driver<P> {
         let events = Vec::from_iter(std::iter::from_fn(|| state.protocol.poll_event()));
         drop(state);
         for event in events {
-            self.tell(event);
+            self.emit(event);
         }
 
-        match notice {
-            Some(Notice::Ready) => self.search = None,
-            Some(_) => self.dial(true, context),
-            None if self.finish_former() => self.dial(false, context),
-            None => {}
+        if notice == Some(Notice::Ready) {
+            self.search = None;
+        } else {
+            let is_connected = notice.is_some();
+            let may_dial = is_connected || self.finish_former();
+            if may_dial {
+                self.dial(is_connected, context);
+            }
         }
 
-        let status = self.reporter.look(&self.shared.lock());
-        status.into_iter().for_each(|it| self.reporter.report(it));
+        let status = self.reporter.changed_status(&self.shared.lock());
+        if let Some(status) = status {
+            self.reporter.report(status);
+        }
         self.shared.notify();
         Poll::Pending
     }
 
     fn tick(&mut self) {
         self.ticks = self.ticks.wrapping_add(1);
-        let former = self.former.as_mut().map(|it| &mut it.1);
+        let former = self.former.as_mut().map(|it| &mut it.ticks);
         for ticks in self.lingered.iter_mut().chain(former) {
             *ticks = ticks.saturating_add(1);
         }
@@ -182,8 +196,12 @@ impl<P: Protocol> Driver<P> {
             let connection = inbox.number();
             let arrived = match inbox.poll_read(context) {
                 Poll::Ready(Ok(Some(arrived))) => arrived,
-                Poll::Ready(end) => {
-                    self.lose(connection, end.map_or(End::Broken, |_| End::Orderly));
+                Poll::Ready(Ok(None)) => {
+                    self.lose(connection, End::Orderly);
+                    continue;
+                }
+                Poll::Ready(Err(_)) => {
+                    self.lose(connection, End::Broken);
                     continue;
                 }
                 Poll::Pending => {
@@ -239,7 +257,7 @@ impl<P: Protocol> Driver<P> {
         }
         state.retired.push(outbox);
         drop(state);
-        self.tell(event);
+        self.emit(event);
     }
 
     fn lose(&mut self, connection: u64, end: End) {
@@ -272,37 +290,38 @@ impl<P: Protocol> Driver<P> {
         }
 
         let event = Event::Lost(outbox.node().into());
-        // On a slow line, a message may need more time. Double the patience, so that the message is
-        // not cut off on every attempt.
-        self.patience = if outbox.is_silent() && outbox.sent() > 0 && outbox.confirmed() == 0 {
-            MAX_PATIENCE.min(2 * self.patience)
+        // On a slow line, a message may need more time. Double the limit on silence, so that the
+        // message is not cut off on every attempt.
+        let has_no_receipt = outbox.sent() > 0 && outbox.confirmed() == 0;
+        self.silence_limit = if outbox.is_silent() && has_no_receipt {
+            MAX_SILENCE_TICKS.min(2 * self.silence_limit)
         } else {
             SILENT_TICKS
         };
         state.is_in_doubt = is_in_doubt;
-        self.former = is_in_doubt.then_some((outbox, 0));
+        self.former = is_in_doubt.then_some(Former { outbox, ticks: 0 });
         self.monitor = None;
         drop(state);
-        self.tell(event);
+        self.emit(event);
     }
 
     /// Finishes writing to the former connection. Returns whether the next connection may open,
     /// whose messages should follow those of the former.
     fn finish_former(&mut self) -> bool {
-        let Some((outbox, ticks)) = &mut self.former else {
+        let Some(Former { outbox, ticks }) = &mut self.former else {
             return true;
         };
         outbox.write();
         let is_written = outbox.is_written();
         let is_over = is_written && (!P::REPORTS_LOSS || *ticks >= RESET_TICKS);
         if outbox.is_reset() || *ticks >= LINGER_TICKS || is_over {
-            self.judge_former();
+            self.close_former();
         }
         is_written || self.former.is_none()
     }
 
-    fn judge_former(&mut self) {
-        if let Some((mut outbox, _)) = self.former.take() {
+    fn close_former(&mut self) {
+        if let Some(Former { mut outbox, .. }) = self.former.take() {
             let mut state = self.shared.lock();
             state.is_in_doubt = false;
             if outbox.is_reset() || !outbox.is_written() {
@@ -328,7 +347,7 @@ impl<P: Protocol> Driver<P> {
                 let observer = dialer.nodes.observer.clone();
                 let report = move |error: Error| {
                     if fail(&shared, &error) {
-                        observer.tell(Event::Unreachable(error));
+                        observer.emit(Event::Unreachable(error));
                     }
                 };
                 let is_connected = || flag.load(Ordering::Relaxed);
@@ -340,7 +359,7 @@ impl<P: Protocol> Driver<P> {
 
         if let Poll::Ready(opened) = search.as_mut().poll(context) {
             self.search = None;
-            self.judge_former();
+            self.close_former();
             if is_connected {
                 self.retire();
             } else if self.shared.lock().outbox.is_some() {
@@ -353,7 +372,7 @@ impl<P: Protocol> Driver<P> {
     fn begin(&mut self, opened: Opened) {
         let mut inbox = opened.connection.inbox;
         let mut outbox = opened.connection.outbox;
-        self.tell(Event::Connected(outbox.node().into()));
+        self.emit(Event::Connected(outbox.node().into()));
         self.node = Some(outbox.peer.target);
         self.ticks = 0;
         self.connections += 1;
@@ -377,15 +396,15 @@ impl<P: Protocol> Driver<P> {
         state.wake();
     }
 
-    fn tell(&self, event: Event) {
-        self.dialer.nodes.observer.tell(event);
+    fn emit(&self, event: Event) {
+        self.dialer.nodes.observer.emit(event);
     }
 }
 
 /// This also runs if the runtime shuts down, so that no caller waits forever.
 impl<P: Protocol> Drop for Driver<P> {
     fn drop(&mut self) {
-        self.judge_former();
+        self.close_former();
         let mut state = self.shared.lock();
         let is_unread = state.outboxes().any(|it| it.confirmed() < it.sent());
         state.is_in_doubt |= is_unread;

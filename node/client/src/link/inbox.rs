@@ -95,7 +95,7 @@ impl Inbox {
             opener: cipher.map(Opener::new),
             intake: Intake::default(),
             arena: Arena::default(),
-            listener: Listener::Deaf,
+            listener: Listener::Off,
             rest: Batch::default(),
             seen: 0,
         }
@@ -110,7 +110,7 @@ impl Inbox {
     }
 
     pub(super) fn expect_notices(&mut self) {
-        self.listener = Listener::Asking;
+        self.listener = Listener::AwaitingAnswer;
     }
 
     pub(super) fn has_notices(&self) -> bool {
@@ -170,7 +170,7 @@ impl Inbox {
         let seen = std::mem::take(&mut self.seen);
         let mut spans = rest.spans.as_slice().iter().enumerate().skip(seen);
         let found = match self.listener {
-            Listener::Deaf => None,
+            Listener::Off => None,
             _ => {
                 spans.find_map(|(at, it)| Some((at, self.listener.read(&rest.chunk[it.range()])?)))
             }
@@ -181,11 +181,11 @@ impl Inbox {
         batch.connection = rest.connection;
         match found {
             None => std::mem::swap(&mut batch, rest),
-            Some((at, news)) => {
+            Some((at, update)) => {
                 batch.chunk = rest.chunk.clone();
                 batch.spans = rest.spans.by_ref().take(at).collect::<Vec<_>>().into_iter();
-                notice = news.notice;
-                if news.is_answer {
+                notice = update.notice;
+                if update.is_answer {
                     self.seen = 1;
                 } else {
                     rest.spans.next();

@@ -93,6 +93,8 @@ impl Nodes {
 
     /// The node that was found most recently. New links try it first.
     pub(super) fn preferred(&self) -> MutexGuard<'_, Target> {
-        (self.preferred.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.preferred
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }

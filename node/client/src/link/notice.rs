@@ -28,9 +28,9 @@ pub(crate) enum Notice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Listener {
     /// The connection has not asked for notices, or its node sends no more.
-    Deaf,
+    Off,
     /// The next message is the answer to [`NOTICES`].
-    Asking,
+    AwaitingAnswer,
     Notices,
     /// The node has announced its drain.
     NoticesAndRefusals,
@@ -39,7 +39,7 @@ pub(super) enum Listener {
 }
 
 /// A message with news about the node.
-pub(super) struct News {
+pub(super) struct Update {
     /// `None` if a newer release has sent a state that this client does not know.
     pub(super) notice: Option<Notice>,
     /// Whether the message also answers an operation.
@@ -49,12 +49,12 @@ pub(super) struct News {
 impl Listener {
     /// Checks the connection's next message for news about the node.
     #[inline]
-    pub(super) fn read(&mut self, message: &[u8]) -> Option<News> {
+    pub(super) fn read(&mut self, message: &[u8]) -> Option<Update> {
         let mut parts = frames(message, 0..message.len()).map(|(_, body)| &message[body]);
         let first = parts.next()?;
         let (notice, is_answer) = match *self {
             _ if first == b"$zmesh.notice" => (self.note(parts.next()), false),
-            Self::Asking => {
+            Self::AwaitingAnswer => {
                 *self = Self::Refusals;
                 (Some(Notice::Ready), first != ERROR)
             }
@@ -63,7 +63,7 @@ impl Listener {
             }
             _ => return None,
         };
-        Some(News { notice, is_answer })
+        Some(Update { notice, is_answer })
     }
 
     fn note(&mut self, state: Option<&[u8]>) -> Option<Notice> {
@@ -72,7 +72,7 @@ impl Listener {
             b"unreachable" => Notice::Unreachable,
             b"leaving" => Notice::Leaving,
             b"closed" => Notice::Closed,
-            _ if *self == Self::Asking => Notice::Ready,
+            _ if *self == Self::AwaitingAnswer => Notice::Ready,
             _ => return None,
         };
         *self = match notice {

@@ -88,7 +88,7 @@ pub(super) struct Attempt<'a> {
     pub(super) nodes: &'a Nodes,
     pub(super) target: Target,
     /// The timeout for the handshake, and again for the first notice.
-    pub(super) patience: Duration,
+    pub(super) handshake_timeout: Duration,
 }
 
 impl Attempt<'_> {
@@ -98,13 +98,17 @@ impl Attempt<'_> {
         socket_type: &'static str,
         properties: &[(&'static str, &[u8])],
     ) -> Result<Connection> {
-        let mut connection = self.shake_hands(socket_type, properties).await?;
+        let mut connection = self.handshake(socket_type, properties).await?;
         if socket_type != DEALER {
             return Ok(connection);
         }
         connection.inbox.expect_notices();
         connection.outbox.ask_for_notices();
-        let notice = timeout(self.patience, poll_fn(|it| connection.poll_notice(it))).await;
+        let notice = timeout(
+            self.handshake_timeout,
+            poll_fn(|it| connection.poll_notice(it)),
+        )
+        .await;
         match notice.map_err(|_| self.failed(HANGS))? {
             Some(Notice::Ready | Notice::Unreachable | Notice::Leaving) => {
                 connection.outbox.has_notices = connection.inbox.has_notices();
@@ -114,7 +118,7 @@ impl Attempt<'_> {
         }
     }
 
-    async fn shake_hands(
+    async fn handshake(
         &self,
         socket_type: &'static str,
         properties: &[(&'static str, &[u8])],
@@ -123,13 +127,13 @@ impl Attempt<'_> {
         let mut stream = tokio::io::join((&mut reader).take(u64::MAX), &mut writer);
         let keys = self.nodes.keys.clone();
         let properties = [properties, &self.nodes.program.properties()].concat();
-        let shaken = connect_with(&mut stream, socket_type, &properties, keys);
-        let shaken = timeout(self.patience, shaken).await;
+        let result = connect_with(&mut stream, socket_type, &properties, keys);
+        let result = timeout(self.handshake_timeout, result).await;
         // A node gives no reason when it closes. But it greets first, unless it is full or leaving.
         let has_greeted = stream.reader().limit() < u64::MAX;
-        let shaken = shaken.map_err(|_| self.failed(HANGS))?;
+        let result = result.map_err(|_| self.failed(HANGS))?;
         let address = &self.address().text;
-        let (remote, cipher, metadata) = shaken.map_err(|error| match error {
+        let (remote, cipher, metadata) = result.map_err(|error| match error {
             HandshakeError::Refused(reason) => Denied.because(reason),
             HandshakeError::Closed(_) if !has_greeted => self.failed(STOPS),
             HandshakeError::Closed(_) | HandshakeError::Encryption => WrongKey.because(format!(

@@ -113,7 +113,7 @@ impl Outbox {
     }
 
     /// The state that the node itself has reported.
-    pub(super) fn told_notice(&self) -> Notice {
+    pub(super) fn reported_notice(&self) -> Notice {
         self.notice
     }
 
@@ -193,12 +193,12 @@ impl Outbox {
 
     fn excess(&self, bytes: usize, count: usize) -> Error {
         let limits = self.peer.limits;
-        let (has, unit, most, flag) = if bytes > limits.message_bytes {
+        let (size, unit, limit, flag) = if bytes > limits.message_bytes {
             (bytes, "bytes", limits.message_bytes, "--max-message")
         } else {
             (count, "frames", limits.frames, "--max-frames")
         };
-        let text = format!("a message of {has} {unit}, and the node takes {most} ({flag})");
+        let text = format!("a message of {size} {unit}, and the node takes {limit} ({flag})");
         ErrorKind::BadRequest.because(text)
     }
 
@@ -229,7 +229,9 @@ impl Outbox {
         self.heard();
         self.pace
             .note_arrival(arrived.batch.messages(), Instant::now);
-        (arrived.commands.iter()).for_each(|it| self.handle_command(it));
+        for command in &arrived.commands {
+            self.handle_command(command);
+        }
         self.notice = arrived.notice.unwrap_or(self.notice);
     }
 
@@ -259,9 +261,9 @@ impl Outbox {
         if is_ping_due && is_in_doubt && self.queued.len() < BATCH_BYTES {
             self.ping();
         }
-        self.quiet_ticks = self
-            .quiet_ticks
-            .saturating_add(self.peer.answers_pings.into());
+        if self.peer.answers_pings {
+            self.quiet_ticks = self.quiet_ticks.saturating_add(1);
+        }
     }
 
     /// Writes as much as the socket accepts. After a write error, the reading half detects the end

@@ -41,14 +41,17 @@ impl Pace {
     /// most messages of a stream, this does not read the clock.
     #[inline]
     pub(super) fn is_due(&mut self, is_first: bool, now: impl Fn() -> Instant) -> bool {
-        if self.burst_at.is_none() {
+        let Some(burst_at) = self.burst_at else {
             return is_first && now() - self.written_at >= AFTER_WRITE;
-        }
+        };
         // The driver cannot run while a worker goes from job to job, so a late response also writes
         // the earlier responses.
-        self.burst_at
-            .take_if(|at| now() - *at >= AFTER_BURST)
-            .is_some()
+        let is_late = now() - burst_at >= AFTER_BURST;
+        if is_late {
+            self.burst_at = None;
+        }
+
+        is_late
     }
 }
 

@@ -10,11 +10,11 @@ use crate::status::Report;
 use crate::{Error, ErrorKind, State, Status};
 
 /// A link logs its own failure after this time, if the client's other links work.
-const LONELY_TICKS: u32 = 5 * TICKS_PER_SECOND;
+const LOG_FAILURE_TICKS: u32 = 5 * TICKS_PER_SECOND;
 
 /// Everything that a report depends on, in a form that is cheap to compare.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Sight {
+struct Snapshot {
     state: State,
     connection: u64,
     failed_rounds: u32,
@@ -30,12 +30,12 @@ pub(super) struct Reporter {
     is_standby: bool,
     /// The search rounds that have failed since the link last had a ready node.
     failed_rounds: Arc<AtomicU32>,
-    reported: Option<Sight>,
+    reported: Option<Snapshot>,
     /// Whether the program reads so slowly that notices wait behind its messages.
     is_blocked: bool,
     /// The node whose drain has not been reported yet.
     leaving: Option<String>,
-    lonely_ticks: u32,
+    failing_ticks: u32,
 }
 
 impl Reporter {
@@ -44,12 +44,12 @@ impl Reporter {
             nodes: Arc::clone(&dialer.nodes),
             link: dialer.nodes.health.add_link(),
             has_notices: dialer.socket_type == DEALER,
-            is_standby: dialer.has_rivals(),
+            is_standby: dialer.has_siblings(),
             failed_rounds: Arc::default(),
             reported: None,
             is_blocked: false,
             leaving: None,
-            lonely_ticks: 0,
+            failing_ticks: 0,
         }
     }
 
@@ -65,10 +65,10 @@ impl Reporter {
     }
 
     /// Returns the link's status if it has changed. Pass it to [`Self::report`] without the lock.
-    pub(super) fn look<P: Protocol>(&mut self, link: &LinkState<P>) -> Option<Status> {
+    pub(super) fn changed_status<P: Protocol>(&mut self, link: &LinkState<P>) -> Option<Status> {
         let outbox = link.outbox.as_ref().filter(|it| !it.is_silent());
         let state = match (outbox, &link.failure) {
-            (Some(outbox), _) => state_at(outbox.told_notice()),
+            (Some(outbox), _) => state_at(outbox.reported_notice()),
             (None, Some(failure)) if failure.kind() == ErrorKind::Timeout => State::Disconnected,
             (None, Some(_)) => State::Refused,
             (None, None) => return None,
@@ -78,16 +78,17 @@ impl Reporter {
             self.leaving = None;
         }
 
-        let sight = Sight {
+        let snapshot = Snapshot {
             state,
             connection: outbox.map_or(0, |it| it.number()),
             failed_rounds: self.failed_rounds.load(Ordering::Relaxed),
             is_informed: self.is_informed(),
         };
-        let may_move = state != State::Ready && sight.failed_rounds == 0;
-        if may_move || self.reported.replace(sight) == Some(sight) {
+        let may_move = state != State::Ready && snapshot.failed_rounds == 0;
+        if may_move || self.reported == Some(snapshot) {
             return None;
         }
+        self.reported = Some(snapshot);
         Some(match outbox {
             Some(outbox) => status_at(outbox.node(), state),
             None => Status::new(state, link.failure.as_ref().map_or("", Error::text)),
@@ -111,14 +112,15 @@ impl Reporter {
 
         // The client's status hides the failure of a single link, for example at a node that has
         // reached `max-connections`.
-        match failure.filter(|_| !self.is_standby && health.status().is_ready()) {
-            Some(error) => {
-                self.lonely_ticks = self.lonely_ticks.saturating_add(1);
-                if self.lonely_ticks == LONELY_TICKS {
-                    tracing::warn!(%error, "one of the client's connections cannot open");
-                }
-            }
-            None => self.lonely_ticks = 0,
+        let is_hidden = |_: &Error| !self.is_standby && health.status().is_ready();
+        let Some(error) = failure.filter(is_hidden) else {
+            self.failing_ticks = 0;
+            return;
+        };
+
+        self.failing_ticks = self.failing_ticks.saturating_add(1);
+        if self.failing_ticks == LOG_FAILURE_TICKS {
+            tracing::warn!(%error, "one of the client's connections cannot open");
         }
     }
 

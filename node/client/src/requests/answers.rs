@@ -54,8 +54,12 @@ impl Drop for Answers {
             return;
         };
 
-        let used = (state.outboxes()).find(|it| Some(it.number()) == attempt.connection);
-        if let Some(outbox) = used.filter(|_| attempt.question.needs_withdrawal()) {
+        let used = state
+            .outboxes()
+            .find(|it| Some(it.number()) == attempt.connection);
+        if let Some(outbox) = used
+            && attempt.question.needs_withdrawal()
+        {
             withdraw(self.number, outbox);
         }
         // Other attempts may have been waiting behind this attempt.
@@ -97,7 +101,9 @@ impl Series {
             }
         };
         self.restart_timer();
-        self.answers.take_if(|_| answer.is_err());
+        if answer.is_err() {
+            self.answers = None;
+        }
         Poll::Ready(Some(answer))
     }
 

@@ -47,7 +47,10 @@ impl Window {
     fn has_room_for(&self, number: u64) -> bool {
         // After a refusal, one push at a time finds out whether the queue has room.
         let is_probing = self.pause_ticks > 0 && !self.is_refused && !self.unanswered.is_empty();
-        let is_last = (self.unanswered.last_key_value()).is_none_or(|it| *it.0 < number);
+        let is_last = self
+            .unanswered
+            .last_key_value()
+            .is_none_or(|(last, _)| *last < number);
         let limit = self.limit.unwrap_or(MAX_PUSHES);
         let is_full = self.unanswered.len() >= limit || self.bytes >= MAX_BYTES;
         is_last && !is_full && !is_probing && self.ticks_left == 0
@@ -56,7 +59,11 @@ impl Window {
     /// Takes the first held push, if it may be sent.
     pub(super) fn release(&mut self) -> Option<u64> {
         let number = self.held.first()?;
-        self.has_room_for(*number).then(|| self.held.pop_first())?
+        if !self.has_room_for(*number) {
+            return None;
+        }
+
+        self.held.pop_first()
     }
 
     /// Lets the node accept pushes again.
@@ -84,7 +91,8 @@ impl Window {
         // All later pushes will be refused too. After the last refusal, only the accepted pushes
         // are still unanswered.
         self.limit = Some(self.unanswered.len().max(1));
-        if !std::mem::replace(&mut self.is_refused, true) {
+        if !self.is_refused {
+            self.is_refused = true;
             self.pause_ticks = (2 * self.pause_ticks).clamp(1, MAX_PAUSE_TICKS);
             self.ticks_left = self.pause_ticks;
         }

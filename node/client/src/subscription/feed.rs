@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use super::gaps::Coverage;
-use super::opening::subscription;
+use super::opening::resubscribe_messages;
 use super::{AFTER_GAP, READY};
 use crate::link::{Batch, Loss, Outbox, Protocol, TICKS_PER_SECOND};
 use crate::{Error, Frames};
@@ -23,18 +23,18 @@ pub(super) enum Item {
 
 /// Invariant: `bytes` is the size of `items`.
 pub(super) struct Feed {
-    greeting: Vec<Frames>,
+    subscribe_messages: Vec<Frames>,
     /// The messages that end the deliveries on a connection, and ask for a notice after the last
     /// delivery.
-    farewell: Vec<Frames>,
+    drain_messages: Vec<Frames>,
     is_member: bool,
     /// The shared coverage and this link's index, if the subscription reports gaps.
     coverage: Option<(Arc<Coverage>, usize)>,
     is_draining: bool,
     /// Whether the link has only retired connections.
     is_moving: bool,
-    /// The connections that were sent the farewell, and those of them that have yet to confirm it.
-    told: BTreeSet<u64>,
+    /// The connections that were sent the drain messages, and those that have yet to confirm them.
+    draining_connections: BTreeSet<u64>,
     unconfirmed: BTreeSet<u64>,
     /// The last connection whose node has confirmed the member.
     joined: u64,
@@ -51,15 +51,15 @@ pub(super) struct Feed {
 }
 
 impl Feed {
-    pub(super) fn subscriber(greeting: &[Frames]) -> Self {
+    pub(super) fn subscriber(subscribe_messages: &[Frames]) -> Self {
         Self {
-            greeting: greeting.to_vec(),
-            farewell: Vec::new(),
+            subscribe_messages: subscribe_messages.to_vec(),
+            drain_messages: Vec::new(),
             is_member: false,
             coverage: None,
             is_draining: false,
             is_moving: false,
-            told: BTreeSet::new(),
+            draining_connections: BTreeSet::new(),
             unconfirmed: BTreeSet::new(),
             joined: 0,
             ticks: 0,
@@ -76,7 +76,7 @@ impl Feed {
     pub(super) fn member(prefix: &[u8], group: &[u8]) -> Self {
         let leave = Frames::new(("$zmesh.unsubscribe", prefix, group));
         Self {
-            farewell: vec![leave, Frames::new(("$zmesh.sync", "member"))],
+            drain_messages: vec![leave, Frames::new(("$zmesh.sync", "member"))],
             is_member: true,
             ..Self::subscriber(&[Frames::new(("$zmesh.subscribe", prefix, group))])
         }
@@ -94,7 +94,7 @@ impl Feed {
     }
 
     fn awaits_confirmation(&self) -> bool {
-        let coverage = self.coverage.as_ref().map(|it| &it.0);
+        let coverage = self.coverage.as_ref().map(|(coverage, _)| coverage);
         let is_idle = !self.is_draining && self.items.is_empty();
         is_idle && coverage.is_some_and(|it| it.awaits_confirmation())
     }
@@ -128,22 +128,26 @@ impl Feed {
 
     /// Records that the last message of a connection was read. `None` stands for all connections.
     pub(super) fn note_confirmed(&mut self, connection: Option<u64>) {
-        self.unconfirmed
-            .retain(|it| connection.is_some_and(|confirmed| confirmed != *it));
+        match connection {
+            Some(connection) => {
+                self.unconfirmed.remove(&connection);
+            }
+            None => self.unconfirmed.clear(),
+        }
     }
 
-    /// Begins a drain. A member has a farewell of its own.
+    /// Begins a drain. A member has drain messages of its own.
     pub(super) fn drain<'a>(
         &mut self,
-        farewell: &[Frames],
+        drain_messages: &[Frames],
         outboxes: impl Iterator<Item = &'a mut Outbox>,
     ) {
-        self.farewell.extend_from_slice(farewell);
+        self.drain_messages.extend_from_slice(drain_messages);
         self.is_draining = true;
         self.quiet_ticks = 0;
-        self.greeting.clear();
+        self.subscribe_messages.clear();
         for outbox in outboxes {
-            self.take_leave(outbox);
+            self.drain_connection(outbox);
         }
     }
 
@@ -153,15 +157,18 @@ impl Feed {
         self.is_draining && is_over && self.is_empty()
     }
 
-    fn take_leave(&mut self, outbox: &mut Outbox) {
-        if self.told.insert(outbox.number()) {
+    fn drain_connection(&mut self, outbox: &mut Outbox) {
+        if self.draining_connections.insert(outbox.number()) {
             self.unconfirmed.insert(outbox.number());
             if self.is_member && !outbox.has_notices() {
                 // A node of 0.2.0 cannot confirm the end, but sends its last messages at once.
                 self.drain_ticks = TICKS_PER_SECOND;
             }
-            // If the farewell exceeds the node's limits, the greeting did too.
-            let _ = self.farewell.iter().try_for_each(|it| outbox.send(it));
+            // If these messages exceed the node's limits, so did those that subscribed.
+            let _ = self
+                .drain_messages
+                .iter()
+                .try_for_each(|it| outbox.send(it));
         }
     }
 
@@ -178,7 +185,10 @@ impl Protocol for Feed {
     fn handle_connect(&mut self, outbox: &mut Outbox) {
         self.is_moving = false;
         self.note_coverage(outbox.number(), !outbox.is_silent());
-        self.refusal = self.greeting.iter().find_map(|it| outbox.send(it).err());
+        self.refusal = self
+            .subscribe_messages
+            .iter()
+            .find_map(|it| outbox.send(it).err());
         self.reader.wake_by_ref();
     }
 
@@ -207,13 +217,13 @@ impl Protocol for Feed {
         } else if self.quiet_ticks >= TICKS_PER_SECOND
             && self.unconfirmed.contains(&outbox.number())
         {
-            // Repeat the farewell, because a full queue at the node can drop its confirmation.
-            self.told.remove(&outbox.number());
-            self.take_leave(outbox);
+            // Repeat the drain messages, because a full queue at the node can drop the answer.
+            self.draining_connections.remove(&outbox.number());
+            self.drain_connection(outbox);
         } else if self.awaits_confirmation() {
             // Ask for `$zmesh.ready` again. A full queue can drop it too, and a node that was only
             // silent does not resend it.
-            let request = [false, true].map(|it| subscription(READY, it));
+            let request = resubscribe_messages(READY);
             let _ = request.iter().try_for_each(|it| outbox.send(it));
         }
     }
@@ -229,15 +239,15 @@ impl Protocol for Feed {
             self.tick();
         }
         if self.is_member && self.joined > outbox.number() {
-            self.take_leave(outbox);
+            self.drain_connection(outbox);
         }
-        let has_left = !self.is_member || self.told.contains(&outbox.number());
+        let has_left = !self.is_member || self.draining_connections.contains(&outbox.number());
         has_left && !self.unconfirmed.contains(&outbox.number())
     }
 
     fn handle_loss(&mut self, loss: &Loss) {
         self.note_coverage(loss.connection, false);
-        self.told.remove(&loss.connection);
+        self.draining_connections.remove(&loss.connection);
         self.unconfirmed.remove(&loss.connection);
         if !matches!(self.items.back(), Some(Item::End)) {
             self.items.push_back(Item::End);

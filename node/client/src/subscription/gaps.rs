@@ -48,11 +48,12 @@ impl Coverage {
     }
 
     pub(super) fn note(&self, link: usize, connection: u64, works: bool) {
-        let mut all = self.lock();
+        let mut connections = self.lock();
         if works {
-            all.working.insert((link, connection));
-        } else if all.working.remove(&(link, connection)) && all.working.is_empty() {
-            all.interrupt();
+            connections.working.insert((link, connection));
+        } else if connections.working.remove(&(link, connection)) && connections.working.is_empty()
+        {
+            connections.interrupt();
         }
     }
 
@@ -62,12 +63,16 @@ impl Coverage {
     }
 
     fn lock(&self) -> MutexGuard<'_, Connections> {
-        let mut all = (self.connections.lock()).unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self
+            .connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let cuts = self.nodes.health.cuts();
-        if std::mem::replace(&mut all.cuts, cuts) != cuts {
-            all.interrupt();
+        if connections.cuts != cuts {
+            connections.cuts = cuts;
+            connections.interrupt();
         }
-        all
+        connections
     }
 }
 
@@ -110,9 +115,13 @@ impl Gaps {
     /// if any.
     pub(super) fn end(&self) -> Option<Instant> {
         let is_cut_off = self.coverage.nodes.health.is_cut_off();
-        let mut all = self.coverage.lock();
-        let is_confirmed = all.interruptions == self.interruptions && !is_cut_off;
-        all.gap_since.take_if(|_| is_confirmed)
+        let mut connections = self.coverage.lock();
+        let is_confirmed = connections.interruptions == self.interruptions && !is_cut_off;
+        if is_confirmed {
+            connections.gap_since.take()
+        } else {
+            None
+        }
     }
 
     pub(super) fn report(&mut self, since: Instant, prefixes: &[Vec<u8>]) {
@@ -124,7 +133,7 @@ impl Gaps {
             tracing::warn!(?prefixes, "{text}");
         }
         for prefix in prefixes.iter().cloned() {
-            nodes.observer.tell(Event::Gap { prefix });
+            nodes.observer.emit(Event::Gap { prefix });
         }
     }
 }

@@ -94,7 +94,8 @@ impl Client {
             let mut all = self.subscription(Kind::Raw, with_feeds(dialers, &topics)?, prefixes);
             all.name = Some(name);
             // Ignore other errors here, because the first read returns them again.
-            if !(all.ready(NAME_TIMEOUT).await).is_err_and(|_| all.is_name_denied) {
+            let ready = all.ready(NAME_TIMEOUT).await;
+            if ready.is_ok() || !all.is_name_denied {
                 all.is_ready = true;
                 return Ok(all);
             }
@@ -106,7 +107,12 @@ impl Client {
         let dialers = self.dialer("SUB").each().await;
         let name = self.subscriber_name();
         let topics = [&[CURRENT, DENIED, READY, DROPPED], &widest(prefixes)[..]].concat();
-        let topics = &topics[usize::from(kind != Kind::Watcher)..];
+        // Only a watcher needs the first topic, `$zmesh.current`.
+        let topics = if kind == Kind::Watcher {
+            &topics[..]
+        } else {
+            &topics[1..]
+        };
         if dialers.len() > 1 {
             let links = with_feeds(dialers, &[&[&name, TERM], topics].concat())?;
             let mut all = self.subscription(kind, links, prefixes);
@@ -155,8 +161,8 @@ fn with_feeds(dialers: Vec<Dialer>, prefixes: &[&[u8]]) -> Result<Vec<(Dialer, F
     if prefixes.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
         return Err(ErrorKind::BadRequest.because("a prefix has at most 4096 bytes"));
     }
-    let greeting: Vec<_> = prefixes.iter().map(|it| subscription(it, true)).collect();
-    let with_feed = |dialer| (dialer, Feed::subscriber(&greeting));
+    let subscribe_messages: Vec<_> = prefixes.iter().map(|it| subscribe_message(it)).collect();
+    let with_feed = |dialer| (dialer, Feed::subscriber(&subscribe_messages));
     Ok(dialers.into_iter().map(with_feed).collect())
 }
 
@@ -170,7 +176,18 @@ pub(super) fn widest(prefixes: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
     widest
 }
 
-/// The message that subscribes to a prefix, or unsubscribes from it.
-pub(super) fn subscription(prefix: &[u8], subscribes: bool) -> Frames {
-    Frames::new([&[u8::from(subscribes)], prefix].concat())
+/// The message with which a SUB socket subscribes to a prefix.
+pub(super) fn subscribe_message(prefix: &[u8]) -> Frames {
+    Frames::new([&[1], prefix].concat())
+}
+
+/// The message with which a SUB socket unsubscribes from a prefix.
+pub(super) fn unsubscribe_message(prefix: &[u8]) -> Frames {
+    Frames::new([&[0], prefix].concat())
+}
+
+/// The messages that unsubscribe from a topic and subscribe again, so that the node sends its
+/// notice anew.
+pub(super) fn resubscribe_messages(topic: &[u8]) -> [Frames; 2] {
+    [unsubscribe_message(topic), subscribe_message(topic)]
 }

@@ -40,14 +40,20 @@ enum Phase {
     Reconciled,
 }
 
+/// What a watcher remembers of a topic's value.
+#[derive(Clone, Copy, Debug)]
+struct Known {
+    hash: u64,
+    /// The number of the last snapshot that began before the value arrived.
+    snapshot: u64,
+}
+
 /// Invariant: `topics` matches the values that the program will have after reading `changes`.
 #[derive(Debug, Default)]
 pub(super) struct Reconciler {
     prefix: String,
     changes: VecDeque<Change>,
-    /// For each topic: the hash of its value, and the number of the last snapshot that began before
-    /// the value arrived.
-    topics: HashMap<Vec<u8>, (u64, u64)>,
+    topics: HashMap<Vec<u8>, Known>,
     reconciled_topics: usize,
     snapshot: u64,
     is_repeating: bool,
@@ -79,7 +85,8 @@ impl Reconciler {
 
     /// Sets the source of the messages that follow.
     pub(super) fn handle_source(&mut self, source: Source) {
-        if std::mem::replace(&mut self.source, source) != source {
+        if self.source != source {
+            self.source = source;
             self.phase = Phase::Unsure;
             self.marks = 0;
             self.is_repeating = false;
@@ -98,12 +105,18 @@ impl Reconciler {
         let hasher = self.topics.hasher();
         let hash = value.iter().fold(0, |all, it| hasher.hash_one((all, it)));
         let has_room = self.topics.len() < 2 * self.reconciled_topics + SPARE_TOPICS;
+        let latest = Known {
+            hash,
+            snapshot: self.snapshot,
+        };
+
         let mut is_repeated = false;
         if let Some(known) = self.topics.get_mut(&topic) {
-            is_repeated = known.0 == hash && (self.is_repeating || known.1 < self.snapshot);
-            *known = (hash, self.snapshot);
+            is_repeated =
+                known.hash == hash && (self.is_repeating || known.snapshot < self.snapshot);
+            *known = latest;
         } else if has_room || self.phase != Phase::Unsure {
-            self.topics.insert(topic.clone(), (hash, self.snapshot));
+            self.topics.insert(topic.clone(), latest);
         }
 
         if !is_repeated {
@@ -112,7 +125,7 @@ impl Reconciler {
             self.changes.push_back(Change::Value { topic, value });
         }
         // Values can expire without a deletion. A snapshot shows which topics are left.
-        !has_room && self.ask_in(Phase::Reconciled)
+        !has_room && self.request_snapshot_in(Phase::Reconciled)
     }
 
     /// Nodes of 0.2.1 and earlier send no snapshots, so their `$zmesh.ready` ends the first values.
@@ -123,7 +136,7 @@ impl Reconciler {
     }
 
     /// Returns whether to ask for a snapshot.
-    pub(super) fn handle_mark(&mut self, word: &[u8], has_rivals: bool) -> bool {
+    pub(super) fn handle_mark(&mut self, word: &[u8], has_several_links: bool) -> bool {
         let first = (!self.is_caught_up).then_some(self.source);
         self.is_repeating = word == b"begin" && self.snapshot > 0;
         match word {
@@ -133,7 +146,7 @@ impl Reconciler {
                 self.begun.extend(first);
             }
             b"pending" => self.pending.extend(first),
-            b"complete" => return self.handle_complete(has_rivals),
+            b"complete" => return self.handle_complete(has_several_links),
             b"no-rule" => {
                 tracing::warn!(
                     prefix = self.prefix,
@@ -149,11 +162,11 @@ impl Reconciler {
         false
     }
 
-    fn handle_complete(&mut self, has_rivals: bool) -> bool {
+    fn handle_complete(&mut self, has_several_links: bool) -> bool {
         self.marks = self.marks.saturating_add(1);
-        let is_alone = !has_rivals || self.marks >= MARKS_ALONE;
+        let is_alone = !has_several_links || self.marks >= MARKS_ALONE;
         if self.phase == Phase::Begun && (is_alone || !self.is_caught_up) {
-            let gone = self.topics.extract_if(|_, it| it.1 < self.snapshot);
+            let gone = self.topics.extract_if(|_, it| it.snapshot < self.snapshot);
             self.changes
                 .extend(gone.map(|(topic, _)| Change::Deleted { topic }));
             self.phase = Phase::Reconciled;
@@ -162,10 +175,10 @@ impl Reconciler {
         if self.begun.contains(&self.source) {
             self.catch_up();
         }
-        is_alone && self.ask_in(Phase::Unsure)
+        is_alone && self.request_snapshot_in(Phase::Unsure)
     }
 
-    fn ask_in(&mut self, phase: Phase) -> bool {
+    fn request_snapshot_in(&mut self, phase: Phase) -> bool {
         let asks = self.phase == phase;
         if asks {
             self.phase = Phase::Asked;
@@ -174,7 +187,8 @@ impl Reconciler {
     }
 
     fn catch_up(&mut self) {
-        if !std::mem::replace(&mut self.is_caught_up, true) {
+        if !self.is_caught_up {
+            self.is_caught_up = true;
             self.changes.push_back(Change::CaughtUp);
         }
     }

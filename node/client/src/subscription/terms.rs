@@ -114,20 +114,21 @@ impl Terms {
         }
     }
 
-    pub(super) fn drain(&self, farewell: &[Frames]) {
+    pub(super) fn drain(&self, drain_messages: &[Frames]) {
         for cursor in &self.cursors {
             let state = &mut *cursor.link.lock();
             let outboxes = state.outbox.iter_mut().chain(&mut state.retired);
-            state.protocol.drain(farewell, outboxes);
+            state.protocol.drain(drain_messages, outboxes);
         }
     }
 
     /// Waits until the other nodes have read the subscription, or have failed.
-    pub(super) async fn standbys(&self) {
+    pub(super) async fn await_standbys(&self) {
         let all = async {
             for index in (0..self.cursors.len()).filter(|it| *it != self.current) {
                 let is_known = self.cursors[index].link.until(|state| {
-                    (state.has_failed() || state.outbox.is_some() && state.settle()).then_some(())
+                    let is_done = state.has_failed() || (state.outbox.is_some() && state.settle());
+                    is_done.then_some(())
                 });
                 is_known.await;
             }
@@ -171,16 +172,16 @@ impl Terms {
     /// Called when no link has a message. Returns `Ready` if no message will ever come.
     fn poll_end(&mut self, is_ready: bool) -> Poll<Error> {
         let mut failure = None;
-        let mut has_hope = false;
+        let mut may_deliver = false;
         let mut is_drained = true;
         for cursor in &self.cursors {
             let state = cursor.link.lock();
             is_drained &= state.protocol.is_drained();
             match state.protocol.refusal.clone().or(state.check().err()) {
                 // A message has arrived since the link was found empty, and has woken the reader.
-                _ if !state.protocol.is_empty() => has_hope = true,
+                _ if !state.protocol.is_empty() => may_deliver = true,
                 Some(error) => failure = Some(error),
-                None => has_hope |= is_ready || !state.has_failed(),
+                None => may_deliver |= is_ready || !state.has_failed(),
             }
         }
 
@@ -188,8 +189,10 @@ impl Terms {
             self.cursors.clear();
             return Poll::Ready(Error::closed());
         }
-        let failure = failure.filter(|_| !has_hope);
-        failure.map_or(Poll::Pending, Poll::Ready)
+        match failure {
+            Some(error) if !may_deliver => Poll::Ready(error),
+            _ => Poll::Pending,
+        }
     }
 }
 
@@ -249,18 +252,21 @@ impl Term {
     fn marked(mark: &Frames, highest: &mut u64) -> Option<Self> {
         let number: u64 = mark.text(1).parse().ok()?;
         *highest = number.max(*highest);
-        Some(Self::new(number, true))
+        Some(Self {
+            is_marked: true,
+            ..Self::new(number)
+        })
     }
 
     fn unmarked(highest: &mut u64) -> Self {
         *highest = highest.saturating_add(1);
-        Self::new(*highest, false)
+        Self::new(*highest)
     }
 
-    fn new(number: u64, is_marked: bool) -> Self {
+    fn new(number: u64) -> Self {
         Self {
             number,
-            is_marked,
+            is_marked: false,
             awaited_since: None,
             waited: 0,
         }

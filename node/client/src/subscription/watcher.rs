@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::task::coop::poll_proceed;
 
-use super::opening::subscription;
+use super::opening::resubscribe_messages;
 use super::{CURRENT, Subscription};
 use crate::sender::MESSAGES_PER_UNIT;
 use crate::{ErrorKind, Frames, Message, Result};
@@ -67,16 +67,16 @@ impl Subscription {
     /// Handles the next message or notice of a watcher.
     pub(super) fn reconcile(&mut self, frames: Frames) -> Result<()> {
         self.reconciler.handle_source(self.terms.source());
-        let asks = match frames.at(0) {
+        let needs_snapshot = match frames.at(0) {
             CURRENT => self
                 .reconciler
                 .handle_mark(frames.at(1), self.name.is_some()),
-            _ => !self.takes_notice(&frames)? && self.reconciler.handle_message(Message(frames)),
+            _ => !self.handle_notice(&frames)? && self.reconciler.handle_message(Message(frames)),
         };
         self.is_ready |= self.reconciler.is_caught_up();
 
-        if asks {
-            let request = [false, true].map(|it| subscription(CURRENT, it));
+        if needs_snapshot {
+            let request = resubscribe_messages(CURRENT);
             self.terms.with_current(|link, _| match &mut link.outbox {
                 Some(outbox) => request.iter().try_for_each(|it| outbox.send(it)),
                 // The next connection begins with a snapshot.
