@@ -70,10 +70,10 @@ pub struct Core {
     barriers: Barriers,
     waits: LastingWaits,
     budgets: Budgets,
-    course: Option<moves::Course>,
+    move_progress: Option<moves::MoveProgress>,
     /// The value of `Absences::changes` when the driver was last told to send the peers news about
     /// absent members. A different value means that there is more news to send.
-    announced: u64,
+    announced_absence_changes: u64,
     /// See [`Core::set_doubts_disk`].
     doubts_disk: bool,
 }
@@ -86,11 +86,11 @@ impl Core {
             edges: Edges::default(),
             deletions: Deletions::default(),
             tunnels: tunnels::State::default(),
-            course: None,
+            move_progress: None,
             barriers: Barriers::default(),
             waits: LastingWaits::default(),
             budgets: Budgets::default(),
-            announced: 0,
+            announced_absence_changes: 0,
             doubts_disk: false,
         }
     }
@@ -145,7 +145,7 @@ impl Core {
         }
 
         if let Some((peer, event)) = input.link_event() {
-            self.take_link_event(peer, event);
+            self.handle_link_event(peer, event);
         }
         let context = &mut self.base.context;
         let patterns = &mut self.base.patterns;
@@ -154,26 +154,27 @@ impl Core {
         let sessions = &mut context.sessions;
         match input {
             Input::Clock(wall) => patterns.values.handle_clock(wall, now),
-            Input::Topology(topology) => self.take_topology(topology),
+            Input::Topology(topology) => self.handle_topology(topology),
             Input::Joined => {
                 patterns.values.handle_joined(now);
                 router.handle_joined(now);
                 let absences = &self.base.absences;
-                if absences.is_newcomer() || self.doubts_disk && absences.remembers_members() {
+                let may_lack_groups = self.doubts_disk && absences.remembers_members();
+                if absences.is_newcomer() || may_lack_groups {
                     router.handle_joined_as_newcomer();
                 }
             }
             Input::Rules(rules) => self.base.take_rules(&rules),
             Input::ClientRules(rules) => patterns.handle_client_rules(rules),
-            Input::Memory(limit) => self.take_memory(limit),
-            Input::MinCopies(copies) => self.take_min_copies(copies),
+            Input::Memory(limit) => self.handle_memory_limit(limit),
+            Input::MinCopies(copies) => self.handle_min_copies(copies),
             Input::Busy(is_busy) => router.handle_busy(is_busy),
             Input::Event { name, json } => router.handle_event(name, json, now),
             Input::Trace { id, topic } => router.handle_trace(id, topic, now),
-            Input::Leaving => self.take_leaving(),
+            Input::Leaving => self.handle_leaving(),
             Input::Retiring => patterns.handle_retiring(now),
-            Input::Withdrawal => self.take_withdrawal(),
-            Input::Timeout => self.take_timeout(),
+            Input::Withdrawal => self.handle_withdrawal(),
+            Input::Timeout => self.handle_timeout(),
             Input::LinkUp(peer) => {
                 router.handle_link_up(sessions, peer, now);
                 self.base.disk.handle_session(context, patterns, peer);
@@ -343,7 +344,11 @@ impl Core {
         let Patterns { queues, values, .. } = &self.base.patterns;
         let is_settled = queues.is_settled() && values.is_settled() && !self.is_restoring();
         let is_merging = self.mesh().coverage() == Coverage::Merging;
-        (is_settled && !is_merging).then(|| queues.owner().owned_tasks() + values.owned_topics())
+        if !is_settled || is_merging {
+            return None;
+        }
+
+        Some(queues.owner().owned_tasks() + values.owned_topics())
     }
 
     /// Reads the next page of this node's data for a backup. `cursor` is empty for the first page.
@@ -404,7 +409,7 @@ impl Core {
             .fold(self.base.patterns.next_deadline(), Time::min)
     }
 
-    fn take_timeout(&mut self) {
+    fn handle_timeout(&mut self) {
         let now = self.base.context.now;
         self.base.context.mesh.handle_timeout(now);
         self.base.patterns.share_mesh(&mut self.base.context);

@@ -81,10 +81,12 @@ impl Decisions {
 
     /// Takes the oldest line.
     pub(crate) fn take(&mut self) -> Option<String> {
-        self.lines.pop_front().or_else(|| {
-            let omitted = std::mem::take(&mut self.omitted);
-            (omitted > 0).then(|| format!("log: {omitted} more decisions are left out"))
-        })
+        if let Some(line) = self.lines.pop_front() {
+            return Some(line);
+        }
+
+        let omitted = std::mem::take(&mut self.omitted);
+        (omitted > 0).then(|| format!("log: {omitted} more decisions are left out"))
     }
 }
 

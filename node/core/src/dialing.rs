@@ -74,14 +74,14 @@ pub struct Dialing {
     test: Option<SelfTest>,
     /// The member that most recently became the relay of a link to any peer. Later searches for a
     /// relay try it first.
-    proven: Option<Instance>,
+    last_relay: Option<Instance>,
     load: Load,
     watch: Watch,
     /// The peers whose links must stay awake as a sign of life, because they or this node receive
     /// no gossip.
     deaf: BTreeSet<Instance>,
     /// The peers whose resting links must be pinged now.
-    doubted: BTreeSet<Instance>,
+    ping_due: BTreeSet<Instance>,
     outputs: Outputs,
     due_at: Time,
 }
@@ -95,11 +95,11 @@ impl Dialing {
             dials: BTreeMap::new(),
             unlinked: BTreeSet::new(),
             test: None,
-            proven: None,
+            last_relay: None,
             load: Load::default(),
             watch: Watch::default(),
             deaf: BTreeSet::new(),
-            doubted: BTreeSet::new(),
+            ping_due: BTreeSet::new(),
             outputs: Outputs::default(),
             due_at: Time::MAX,
         }
@@ -179,20 +179,24 @@ impl Dialing {
         let is_alive = |it: u64| mesh.is_live(Instance(it));
         let lacks_link =
             unlinked.iter().any(is_dead) || mesh.broken_links(now).into_iter().any(is_alive);
-        let direct = self
-            .dials
-            .iter()
-            .filter(|it| it.1.route() == Some(Route::Direct));
-        let relays = lacks_link.then(|| direct.map(|it| *it.0).collect());
         let is_starved = self.load.is_starved(now);
-        let failing_since = self.test.as_mut().and_then(|test| {
+
+        let mut failing_since = None;
+        if let Some(test) = &mut self.test {
             let may_run = !is_starved || test.failing_since().is_some();
-            match relays.filter(|_| may_run) {
-                Some(relays) => test.run(relays, &mut self.outputs, now),
-                None => test.stop(&mut self.outputs),
+            if lacks_link && may_run {
+                let relays = self
+                    .dials
+                    .iter()
+                    .filter(|(_, dial)| dial.route() == Some(Route::Direct))
+                    .map(|(peer, _)| *peer)
+                    .collect();
+                test.run(relays, &mut self.outputs, now);
+            } else {
+                test.stop(&mut self.outputs);
             }
-            test.failing_since()
-        });
+            failing_since = test.failing_since();
+        }
         Reach {
             unlinked,
             failing_since,
@@ -202,25 +206,30 @@ impl Dialing {
     /// Notes for which peers messages wait, so that their attempts get slots first. Call it on each
     /// tick of the core.
     pub fn note_backlogs(&mut self, has_backlog: impl Fn(Instance) -> bool) {
-        let need = |(peer, dial): (&Instance, &Dial)| match dial.is_dead() {
-            true => (*peer, Need::Doubtful),
-            false if has_backlog(*peer) => (*peer, Need::Backlog),
-            false => (*peer, Need::Idle),
+        let need = |(peer, dial): (&Instance, &Dial)| {
+            let need = if dial.is_dead() {
+                Need::Dead
+            } else if has_backlog(*peer) {
+                Need::Backlog
+            } else {
+                Need::Idle
+            };
+            (*peer, need)
         };
         self.outputs.set_needs(self.dials.iter().map(need));
     }
 
     fn review_rests(&mut self, me: Instance, now: Time) {
         if self.watch.review(me, &self.dials, now) {
-            self.doubted = self.peers().collect();
+            self.ping_due = self.peers().collect();
         }
         let is_resting = |peer: &Instance| self.dials.get(peer).is_some_and(Dial::is_resting);
-        self.doubted.retain(is_resting);
-        self.watch.substitute(me, &self.dials, &self.doubted, now);
+        self.ping_due.retain(is_resting);
+        self.watch.substitute(me, &self.dials, &self.ping_due, now);
     }
 
-    /// The peers whose dialed links should not wait for their next [`Rest::handle_tick`], unless
-    /// they are awake. Call it after [`Dialing::review`].
+    /// The peers whose dialed links rest, but must be pinged or woken now. Their
+    /// [`Rest::handle_tick`] should run at once. Call it after [`Dialing::review`].
     pub fn links_to_wake(&self, core: &Core) -> impl Iterator<Item = Instance> {
         self.dials
             .iter()
@@ -238,12 +247,13 @@ impl Dialing {
     }
 
     fn must_ping(&self, peer: Instance) -> bool {
-        self.doubted.contains(&peer)
+        self.ping_due.contains(&peer)
     }
 
-    /// Notes that the link dialed to `peer` rests, or `until` when it has rested.
+    /// Notes that the link dialed to `peer` begins to rest (`until` is `None`), or that its rest
+    /// ends at `until`.
     fn handle_rest(&mut self, peer: Instance, until: Option<Time>, now: Time) {
-        self.doubted.remove(&peer);
+        self.ping_due.remove(&peer);
         self.change(peer, now, |dial, _| dial.set_rest(until));
     }
 
@@ -284,7 +294,7 @@ impl Dialing {
         });
 
         match attempt.route() {
-            Route::Through(relay) => self.proven = Some(relay),
+            Route::Through(relay) => self.last_relay = Some(relay),
             // Speed up the running searches for relays to other peers. The newly linked peer can
             // now be a relay, and may reach nodes that no other member reaches.
             Route::Direct => {
@@ -312,10 +322,11 @@ impl Dialing {
     /// both directions. Returns `true` in the rare case that this ends a search for a relay. The
     /// driver must then poll the outputs and the deadline again.
     pub fn handle_answer(&mut self, peer: Instance, now: Time) -> bool {
-        let was_overdue = self
-            .dials
-            .get_mut(&peer)
-            .is_some_and(|it| it.note_answer(now));
+        let Some(dial) = self.dials.get_mut(&peer) else {
+            return false;
+        };
+
+        let was_overdue = dial.note_answer(now);
         if was_overdue {
             self.change(peer, now, Dial::end_search);
         }
@@ -340,7 +351,8 @@ impl Dialing {
             self.change(peer, now, |_, _| {});
         }
         let deadlines = self.dials.values().map(Dial::deadline);
-        self.due_at = deadlines.fold(self.outputs.admit(self.proven, now), Time::min);
+        let next_slot_at = self.outputs.admit(self.last_relay, now);
+        self.due_at = deadlines.fold(next_slot_at, Time::min);
     }
 
     /// When [`Dialing::handle_timeout`] is due.
@@ -363,8 +375,14 @@ impl Dialing {
 
     /// The name and addresses of a dialed peer, or those of this process for the self-test.
     pub fn target(&self, peer: Instance) -> Option<&Target> {
-        let own = || Some(&self.test.as_ref().filter(|it| it.me == peer)?.target);
-        self.dials.get(&peer).map(Dial::target).or_else(own)
+        if let Some(dial) = self.dials.get(&peer) {
+            return Some(dial.target());
+        }
+
+        match &self.test {
+            Some(test) if test.me == peer => Some(&test.target),
+            _ => None,
+        }
     }
 
     /// All peers to which this node has dialed a link, or is trying to.
@@ -400,12 +418,12 @@ impl Dialing {
         };
         let relays = Relays {
             usable: &usable,
-            proven: self.proven,
+            proven: self.last_relay,
             offset: usize::from(self.me.0[0] ^ peer.0 as u8),
         };
         dial.advance(relays, &mut self.outputs, now);
 
-        let next_slot_at = self.outputs.admit(self.proven, now);
+        let next_slot_at = self.outputs.admit(self.last_relay, now);
         self.due_at = self.due_at.min(dial.deadline()).min(next_slot_at);
         self.dials.insert(peer, dial);
     }

@@ -231,11 +231,14 @@ impl Life {
         match self.phase {
             Phase::Greeting(since) => {
                 let is_complete = core.router().may_join(now);
-                (is_complete || core.awake_time() >= since + JOIN_TIMEOUT).then(|| {
-                    self.phase = Phase::Joined;
-                    core.handle(Input::Joined, now);
-                    Event::Joined { is_complete }
-                })
+                let is_overdue = core.awake_time() >= since + JOIN_TIMEOUT;
+                if !is_complete && !is_overdue {
+                    return None;
+                }
+
+                self.phase = Phase::Joined;
+                core.handle(Input::Joined, now);
+                Some(Event::Joined { is_complete })
             }
             Phase::Joined => {
                 let mesh = core.mesh();
@@ -244,10 +247,12 @@ impl Life {
                     .ring()
                     .members()
                     .any(|it| is_standby || it == mesh.me());
-                is_ready.then(|| {
-                    self.phase = Phase::Running;
-                    Event::Ready
-                })
+                if !is_ready {
+                    return None;
+                }
+
+                self.phase = Phase::Running;
+                Some(Event::Ready)
             }
             _ => None,
         }

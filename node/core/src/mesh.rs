@@ -40,7 +40,7 @@ pub use self::ids::{ClientId, Instance};
 pub(crate) use self::mix::mix;
 use self::news::News;
 use self::placement::Sites;
-use self::recovery::Recovery;
+use self::recovery::{AwayCause, Recovery};
 pub(crate) use self::size::SMALL_MESH;
 pub(crate) use self::state::{PeerState, Standing};
 pub(crate) use self::time::Awake;
@@ -194,11 +194,12 @@ impl Mesh {
                 + u64::from(new.is_deaf() != old.is_deaf())
                 + u64::from(new.leaving != old.leaving)
         };
-        if let Some((old, new)) = self.record.as_ref().zip(record.as_ref())
+        if let Some(old) = &self.record
+            && let Some(new) = &record
             && new.incarnation > old.incarnation + changes(old, new)
         {
             self.suspected_at = Some(now);
-            self.note_away(false, now);
+            self.note_away(AwayCause::Suspicion, now);
         }
 
         let before = self.own_standby();
@@ -212,8 +213,8 @@ impl Mesh {
         let standing = |peer: &Instance| standings.get(peer).copied().unwrap_or_default();
         let live: HashSet<Instance> = standings
             .iter()
-            .filter(|it| *it.1 == Standing::Alive)
-            .map(|it| *it.0)
+            .filter(|(_, standing)| **standing == Standing::Alive)
+            .map(|(peer, _)| *peer)
             .collect();
         self.is_changed |= live != self.live;
         if !Arc::ptr_eq(ring, &self.ring) {
@@ -266,7 +267,8 @@ impl Mesh {
         is_changed
     }
 
-    /// Notes that a link between this node and `peer` rests, or `until` when it has rested.
+    /// Notes that a link between this node and `peer` begins to rest (`until` is `None`), or that
+    /// its rest ends at `until`.
     pub(crate) fn handle_rest(&mut self, peer: Instance, side: Side, until: Option<Time>) {
         let until = until.map(|it| self.awake_time(it));
         if let Some(contact) = self.contacts.get_mut(&peer) {
@@ -291,7 +293,7 @@ impl Mesh {
             let resumed_at = now;
             self.pause = Some(Pause { resumed_at, length });
             self.paused += length;
-            self.note_away(true, now);
+            self.note_away(AwayCause::Pause, now);
             self.review(now);
         }
     }
@@ -344,8 +346,8 @@ impl Mesh {
     pub(crate) fn current(&self) -> impl Iterator<Item = Instance> {
         self.standings
             .iter()
-            .filter(|it| it.1.is_current())
-            .map(|it| *it.0)
+            .filter(|(_, standing)| standing.is_current())
+            .map(|(peer, _)| *peer)
     }
 
     /// Whether `node` is a live peer, or this node itself.
@@ -398,7 +400,7 @@ impl Mesh {
         let now = self.awake_time(now);
         self.contacts
             .iter()
-            .filter(|it| it.1.lacks_link(now))
+            .filter(|(_, contact)| contact.lacks_link(now))
             .map(|(peer, _)| peer.0)
             .collect()
     }
@@ -467,7 +469,8 @@ impl Mesh {
     }
 
     fn set_doubt(&mut self, is_in_doubt: bool) {
-        self.is_changed |= std::mem::replace(&mut self.is_in_doubt, is_in_doubt) != is_in_doubt;
+        self.is_changed |= self.is_in_doubt != is_in_doubt;
+        self.is_in_doubt = is_in_doubt;
     }
 
     /// Since when data may be missing at the live nodes; `None` while they have all data.
@@ -491,9 +494,14 @@ impl Mesh {
     }
 
     fn set_coverage(&mut self, coverage: Coverage, now: Time) {
-        self.is_changed |= std::mem::replace(&mut self.coverage, coverage) != coverage;
-        let since = self.incomplete_since.unwrap_or(now);
-        self.incomplete_since = (coverage != Coverage::Complete).then_some(since);
+        self.is_changed |= self.coverage != coverage;
+        self.coverage = coverage;
+
+        if coverage == Coverage::Complete {
+            self.incomplete_since = None;
+        } else {
+            self.incomplete_since.get_or_insert(now);
+        }
     }
 
     /// Whether reads must wait, because newer tasks or values may be on their way to this node.

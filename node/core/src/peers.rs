@@ -109,8 +109,16 @@ impl Sessions {
         let mut others = self.slots[1..].iter();
         let now = mesh.awake_time(now);
         let free = others.clone().position(Option::is_none);
-        let before = others.position(|it| it.as_ref().is_some_and(|it| it.instance() == instance));
-        let slot = before.or(free).map_or(self.slots.len(), |it| it + 1);
+        let former = others.position(|entry| {
+            entry
+                .as_ref()
+                .is_some_and(|peer| peer.instance() == instance)
+        });
+        let slot = match former.or(free) {
+            // The search has skipped slot 0, which stands for this node.
+            Some(position) => position + 1,
+            None => self.slots.len(),
+        };
         if slot == self.slots.len() {
             self.slots.push(None);
         }
@@ -233,7 +241,7 @@ impl Sessions {
         let peer = self.get_mut(slot);
         // Forget the ack that was due on the old link. The driver is notified only when an ack
         // becomes more urgent, so a leftover ack would suppress that notification for the new link.
-        peer.drop_owed_ack();
+        peer.drop_pending_ack();
         let instance = peer.instance();
         self.incoming.entry(instance).or_default().link_up();
     }
@@ -297,9 +305,11 @@ impl Sessions {
     /// The epochs of the sessions to and from a peer. `None` if the peer is not a member.
     pub(crate) fn epochs_of(&self, instance: Instance) -> Option<Epochs> {
         let member = self.by_instance(instance).filter(|it| it.is_member())?;
+        let (incoming, _) = self.accepted_from(instance);
+
         Some(Epochs {
             outgoing: member.epoch(),
-            incoming: self.accepted_from(instance).0,
+            incoming,
         })
     }
 

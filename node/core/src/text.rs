@@ -66,7 +66,9 @@ fn escape(text: &mut String, bytes: &[u8]) {
 fn escaped(text: &[u8]) -> Option<u8> {
     let digits = text.strip_prefix(b"\\x")?.first_chunk::<2>()?;
     let is_digit = |digit: &u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
-    let digits = digits.iter().all(is_digit).then_some(digits)?;
+    if !digits.iter().all(is_digit) {
+        return None;
+    }
     u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
@@ -86,9 +88,14 @@ pub fn wildcard_hint(prefix: &[u8]) -> Option<String> {
 /// The position of a wildcard that is a whole level, as in `A.*.b` or `a/+/b`, or ends the prefix.
 fn first_wildcard(prefix: &[u8]) -> Option<usize> {
     let is_level = |it: &[u8]| matches!(it, b".*." | b"/*/" | b"/+/");
-    let inner = prefix.windows(3).position(is_level).map(|at| at + 1);
-    let is_last = matches!(prefix.last(), Some(b'*' | b'>' | b'#'));
-    inner.or(is_last.then(|| prefix.len() - 1))
+    if let Some(at) = prefix.windows(3).position(is_level) {
+        return Some(at + 1);
+    }
+
+    match prefix.last() {
+        Some(b'*' | b'>' | b'#') => Some(prefix.len() - 1),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

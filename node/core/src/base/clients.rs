@@ -93,11 +93,16 @@ impl Base {
                 .handle_moving(client, self.context.now);
         }
 
-        let closed = || {
-            let is_over =
-                self.clients.notices().is_closing(client) && self.is_idle(client) && !is_busy();
-            is_over.then(|| self.clients.notices_mut().close(client))
-        };
-        synced.or_else(closed).map(Segment::Replies)
+        if let Some(answers) = synced {
+            return Some(Segment::Replies(answers));
+        }
+
+        let is_finished =
+            self.clients.notices().is_closing(client) && self.is_idle(client) && !is_busy();
+        if !is_finished {
+            return None;
+        }
+
+        Some(Segment::Replies(self.clients.notices_mut().close(client)))
     }
 }

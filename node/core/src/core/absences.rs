@@ -84,14 +84,16 @@ impl Core {
         Some(Carried::Mesh(message))
     }
 
-    pub(super) fn take_records(
+    pub(super) fn handle_records(
         &mut self,
         peer: Instance,
         records: Vec<(Record, u64)>,
         attestation: Option<Attestation>,
     ) {
-        if let Some(it) = &attestation {
-            self.base.rules.handle_min_copies(peer, it.min_copies);
+        if let Some(attestation) = &attestation {
+            self.base
+                .rules
+                .handle_min_copies(peer, attestation.min_copies);
         }
         let mesh = &self.base.context.mesh;
         let now = self.base.context.now;
@@ -117,18 +119,18 @@ impl Core {
 
         let is_restoring = self.is_restoring();
         let context = &mut self.base.context;
-        let all = &self.base.patterns;
+        let patterns = &self.base.patterns;
         let mesh = &context.mesh;
         let now = context.now;
         let holdings = Holdings {
-            writes: all.queues.pushes().committed() + all.values.own_records(),
-            sources: all.values.only_sources().collect(),
-            overdue: all.values.overdue(),
+            writes: patterns.queues.pushes().committed() + patterns.values.own_records(),
+            sources: patterns.values.only_sources().collect(),
+            overdue: patterns.values.overdue(),
         };
         let is_settled = || {
             let has_only_copies =
-                || all.queues.owner().has_only_copies() || all.values.has_only_copies();
-            let is_placed = all.values.has_claimed() && all.queues.is_settled();
+                || patterns.queues.owner().has_only_copies() || patterns.values.has_only_copies();
+            let is_placed = patterns.values.has_claimed() && patterns.queues.is_settled();
             !is_restoring && is_placed && !(mesh.has_successor() && has_only_copies())
         };
         self.base.absences.state(mesh, holdings, is_settled, now);
@@ -137,7 +139,9 @@ impl Core {
 
         let emptied = self.base.absences.review_emptied(&context.mesh).into_iter();
         context.outputs.extend(emptied.map(Output::MemberEmptied));
-        if std::mem::replace(&mut self.announced, self.base.absences.changes()) != self.announced {
+        let changes = self.base.absences.changes();
+        if self.announced_absence_changes != changes {
+            self.announced_absence_changes = changes;
             let peers = context.mesh.current().map(Output::Link);
             context.outputs.extend(peers);
         }

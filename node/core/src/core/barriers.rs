@@ -22,19 +22,27 @@ struct Barrier {
     number: u64,
     ring: u64,
     /// Why this node does not agree yet, if it does not.
-    dissent: Option<Dissent>,
+    disagreement: Option<Disagreement>,
     is_answered: bool,
 }
 
 /// A reason for which this node does not agree to a peer's barrier.
 #[derive(Clone, Copy, Debug)]
-enum Dissent {
+enum Disagreement {
     Ring,
     Values,
     Queues,
 }
 
-impl Dissent {
+/// When this node queues an answer to a peer's barrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Answer {
+    Always,
+    /// The peer already knows that this node disagrees.
+    IfAgreed,
+}
+
+impl Disagreement {
     fn describe(self) -> &'static str {
         match self {
             Self::Ring => "their rings differ",
@@ -47,15 +55,15 @@ impl Dissent {
 impl Core {
     /// Handles a peer's barrier. This node answers behind all messages that it has queued for the
     /// peer, and says whether it agrees with the peer's `ring`.
-    pub(super) fn take_barrier(&mut self, peer: Instance, number: u64, ring: u64) {
+    pub(super) fn handle_barrier(&mut self, peer: Instance, number: u64, ring: u64) {
         let barrier = Barrier {
             number,
             ring,
-            dissent: Some(Dissent::Ring),
+            disagreement: Some(Disagreement::Ring),
             is_answered: true,
         };
         self.barriers.0.insert(peer, barrier);
-        self.answer_barrier(peer, true);
+        self.answer_barrier(peer, Answer::Always);
     }
 
     /// Resends this node's barrier, and its answer to the peer's barrier. Both may have been lost
@@ -63,7 +71,7 @@ impl Core {
     pub(super) fn repeat_barriers(&mut self, peer: Instance) {
         self.base.context.mesh.repeat_barrier(peer);
         self.base.context.outputs.push_back(Output::Link(peer));
-        self.answer_barrier(peer, true);
+        self.answer_barrier(peer, Answer::Always);
     }
 
     /// Sends a new answer to each peer whose barrier this node has answered without agreeing, if
@@ -71,17 +79,20 @@ impl Core {
     pub(super) fn review_barriers(&mut self) {
         let mesh = &self.base.context.mesh;
         let sessions = &self.base.context.sessions;
-        let all = &mut self.barriers.0;
-        all.retain(|it, _| mesh.state_of(*it).is_any_up() || sessions.has_member(*it));
-        let open = all
+        let barriers = &mut self.barriers.0;
+        barriers.retain(|peer, _| mesh.state_of(*peer).is_any_up() || sessions.has_member(*peer));
+
+        let disagreed: Vec<_> = barriers
             .iter()
-            .filter(|(_, it)| it.is_answered && it.dissent.is_some());
-        for peer in open.map(|it| *it.0).collect::<Vec<_>>() {
-            self.answer_barrier(peer, false);
+            .filter(|(_, barrier)| barrier.is_answered && barrier.disagreement.is_some())
+            .map(|(peer, _)| *peer)
+            .collect();
+        for peer in disagreed {
+            self.answer_barrier(peer, Answer::IfAgreed);
         }
     }
 
-    fn answer_barrier(&mut self, peer: Instance, is_due: bool) {
+    fn answer_barrier(&mut self, peer: Instance, answer: Answer) {
         let mesh = &self.base.context.mesh;
         let patterns = &mut self.base.patterns;
         let Some(barrier) = self.barriers.0.get_mut(&peer) else {
@@ -89,18 +100,18 @@ impl Core {
         };
 
         let has_same_ring = mesh.is_live(peer) && mesh.ring().digest() == barrier.ring;
-        barrier.dissent = if !has_same_ring {
-            Some(Dissent::Ring)
+        barrier.disagreement = if !has_same_ring {
+            Some(Disagreement::Ring)
         } else if !patterns.values.has_handed_off(peer) {
-            Some(Dissent::Values)
+            Some(Disagreement::Values)
         } else if patterns.queues.delays_handoff(peer) {
             patterns.queues.note_same_ring(peer);
-            Some(Dissent::Queues)
+            Some(Disagreement::Queues)
         } else {
             None
         };
 
-        if is_due || barrier.dissent.is_none() {
+        if answer == Answer::Always || barrier.disagreement.is_none() {
             barrier.is_answered = false;
             patterns.note_barrier(peer);
             self.base.context.outputs.push_back(Output::Link(peer));
@@ -122,34 +133,38 @@ impl Core {
             return Some(Carried::Mesh(Message::CatchUp { number, ring }));
         }
 
-        let barrier = self
-            .barriers
-            .0
-            .get_mut(&peer)
-            .filter(|it| !it.is_answered && self.base.patterns.may_answer_barrier(peer))?;
+        let barrier = self.barriers.0.get_mut(&peer)?;
+        if barrier.is_answered || !self.base.patterns.may_answer_barrier(peer) {
+            return None;
+        }
         barrier.is_answered = true;
         let number = barrier.number;
-        let agrees = barrier.dissent.is_none();
+        let agrees = barrier.disagreement.is_none();
         context.decisions.note(|| {
             let name = mesh.name_of(peer);
-            match barrier.dissent.map(Dissent::describe) {
+            match barrier.disagreement.map(Disagreement::describe) {
                 None => format!("barrier: agrees to number {number} of {name}"),
                 Some(why) => format!("barrier: does not agree to number {number} of {name}: {why}"),
             }
         });
 
         if !agrees {
-            self.answer_barrier(peer, false);
+            self.answer_barrier(peer, Answer::IfAgreed);
         }
         Some(Carried::Mesh(Message::CaughtUp { number, agrees }))
     }
 
     /// Adds a wait for each barrier of a live peer that this node has not agreed to.
-    pub(super) fn list_dissents(&self, waits: &mut Vec<Wait>) {
+    pub(super) fn list_disagreements(&self, waits: &mut Vec<Wait>) {
         let mesh = self.mesh();
-        for (peer, barrier) in self.barriers.0.iter().filter(|it| mesh.is_live(*it.0)) {
-            let why = match barrier.dissent {
-                Some(dissent) => dissent.describe(),
+        for (peer, barrier) in self
+            .barriers
+            .0
+            .iter()
+            .filter(|(peer, _)| mesh.is_live(**peer))
+        {
+            let why = match barrier.disagreement {
+                Some(disagreement) => disagreement.describe(),
                 None if barrier.is_answered => continue,
                 None => "its answer waits behind other messages",
             };

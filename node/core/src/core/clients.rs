@@ -20,8 +20,10 @@ impl Core {
     /// cannot know that it will get no more tasks here.
     pub fn must_reconnect(&self, client: ClientId) -> bool {
         let queues = self.queues();
-        let acks = queues.works(client) && !queues.is_silent(client) || self.works_for_hub(client);
-        acks && !self.services().serves(client) && !self.has_notices(client)
+        let acks_local_tasks = queues.works(client) && !queues.is_silent(client);
+        let acks_tasks = acks_local_tasks || self.works_for_hub(client);
+
+        acks_tasks && !self.services().serves(client) && !self.has_notices(client)
     }
 
     /// Counts the messages that have left a client's reply queue, and the messages that wait there.

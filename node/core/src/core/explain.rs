@@ -7,7 +7,7 @@ use super::timers::{LIST_WAITS_EVERY, REPEAT_WAIT_AFTER};
 use crate::decisions::{Decisions, Wait};
 use crate::mesh::{Coverage, Time};
 
-/// Tells the waits that last from those that are part of the normal flow.
+/// Distinguishes lasting waits from the short ones of normal operation.
 ///
 /// Invariant: `open` has exactly the waits of the latest list.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ struct Lasting {
 }
 
 impl LastingWaits {
-    /// Logs the waits that the previous list had, too, and the end of those that were logged.
+    /// Logs each wait that was already in the previous list. Also logs when a logged wait ends.
     fn review(&mut self, waits: Vec<Wait>, decisions: &mut Decisions, now: Time) {
         self.list_at = now + LIST_WAITS_EVERY;
         let mut former = std::mem::take(&mut self.open);
@@ -90,7 +90,7 @@ impl Core {
             self.list_drain_waits(&mut waits);
         }
         self.mesh().list_waits(&mut waits);
-        self.list_dissents(&mut waits);
+        self.list_disagreements(&mut waits);
         self.list_data_waits(&mut waits);
         self.values().list_waits(&mut waits);
         self.queues().list_waits(&mut waits);

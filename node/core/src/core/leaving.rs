@@ -29,7 +29,7 @@ impl Core {
         self.mesh().has_successor() && (self.queues().has_bulk_work() || !self.is_disk_drained())
     }
 
-    pub(super) fn take_leaving(&mut self) {
+    pub(super) fn handle_leaving(&mut self) {
         self.base.context.decisions.note(|| "drain: begins".into());
         self.base.clients.announce_leaving();
         self.base.disk.handle_leaving();
@@ -39,7 +39,7 @@ impl Core {
         self.base.patterns.handle_leaving(self.base.context.now);
     }
 
-    pub(super) fn take_withdrawal(&mut self) {
+    pub(super) fn handle_withdrawal(&mut self) {
         self.base.clients.notices_mut().handle_withdrawal();
         self.base.patterns.handle_withdrawal();
         self.tunnels.handle_withdrawal();

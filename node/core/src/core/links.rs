@@ -25,7 +25,8 @@ impl Core {
             && !sessions.has_unacked(peer)
     }
 
-    /// Notes that a link between this node and `peer` rests, or `until` when it has rested.
+    /// Notes that a link between this node and `peer` begins to rest (`until` is `None`), or that
+    /// its rest ends at `until`.
     pub(crate) fn handle_rest(
         &mut self,
         peer: Instance,
@@ -50,13 +51,13 @@ impl Core {
         if !self.base.context.sessions.is_linked(peer) {
             return None;
         }
-        if let Some(again) = self
+        if let Some(resend) = self
             .base
             .context
             .sessions
             .take_resend(peer, self.base.context.now)
         {
-            return Some(again);
+            return Some(resend);
         }
 
         // Send the topic rules first, because the peer must know them before it gets data that they
@@ -97,15 +98,18 @@ impl Core {
             };
         }
 
-        let is_first = turn.tunnels == TunnelOrder::First;
-        let first = is_first.then(|| self.next_of_tunnels(peer)).flatten();
-        let next = first
+        let from_tunnels = if turn.tunnels == TunnelOrder::First {
+            self.next_tunnel_message(peer)
+        } else {
+            None
+        };
+        let next = from_tunnels
             .or_else(|| {
                 self.base
                     .patterns
                     .take_message(&mut self.base.context, peer, turn)
             })
-            .or_else(|| self.next_of_tunnels(peer))?;
+            .or_else(|| self.next_tunnel_message(peer))?;
 
         let is_awaited = match &*next {
             // Ask for an ack at once, because a tunnel sizes its send window by the delay of acks.
@@ -119,7 +123,7 @@ impl Core {
         Some(next)
     }
 
-    fn next_of_tunnels(&mut self, peer: Instance) -> Option<Rc<Carried>> {
+    fn next_tunnel_message(&mut self, peer: Instance) -> Option<Rc<Carried>> {
         let message = self.tunnels.take_message(&mut self.base.context, peer)?;
         self.base.context.number(peer, message)
     }
@@ -142,7 +146,7 @@ impl Core {
         now: Time,
     ) -> Result<(), BadMessage> {
         self.enter(now);
-        self.take_link_event(peer, LinkEvent::Accepted);
+        self.handle_link_event(peer, LinkEvent::Accepted);
         let router = &mut self.base.patterns.router;
         let sessions = &mut self.base.context.sessions;
         let mesh = &self.base.context.mesh;
@@ -150,10 +154,10 @@ impl Core {
             return Ok(());
         };
         match sessions.receive(slot, message, mesh, router.outputs_mut(), now)? {
-            Arrival::Whole(other) if !matches!(other, Carried::PubSub(_)) => {
-                self.dispatch(peer, other, now);
+            Arrival::Whole(message) if !matches!(message, Carried::PubSub(_)) => {
+                self.dispatch(peer, message, now);
             }
-            own => router.handle_arrival(sessions, peer, slot, own)?,
+            arrival => router.handle_arrival(sessions, peer, slot, arrival)?,
         }
         Ok(())
     }
@@ -166,19 +170,19 @@ impl Core {
             Carried::Request(message) => patterns.services.handle_message(peer, message, now),
             Carried::Queue(message) => patterns.queues.handle_message(peer, message, now),
             Carried::Values(message) => {
-                let yields = matches!(
+                let may_change_owner = matches!(
                     message,
                     values::Message::Claim { .. } | values::Message::Superseded(_)
                 );
                 patterns.values.handle_message(peer, message, now);
-                if yields {
+                if may_change_owner {
                     self.review_barriers();
                 }
             }
             Carried::Edge(notice) => self.edges.take_notice(&mut self.base, peer, &notice),
             Carried::Tunnel(message) => self.tunnels(now).handle_message(peer, message),
             Carried::Mesh(Message::CatchUp { number, ring }) => {
-                self.take_barrier(peer, number, ring);
+                self.handle_barrier(peer, number, ring);
             }
             Carried::Mesh(Message::CaughtUp { number, agrees }) => {
                 context.decisions.note(|| {
@@ -196,10 +200,10 @@ impl Core {
                 if !follows_loss.is_empty() {
                     self.base.absences.note_emptied_predecessor();
                 }
-                self.take_records(peer, records, attestation.pop());
+                self.handle_records(peer, records, attestation.pop());
             }
             Carried::Mesh(Message::Rules(members, notes)) => {
-                self.take_member_rules(peer, members, notes)
+                self.handle_member_rules(peer, members, notes)
             }
             Carried::Mesh(Message::DiskNews(news)) => {
                 self.base.absences.handle_news(peer, &news.history);

@@ -34,8 +34,8 @@ impl Core {
         if has_met_all && !may_lack_groups && !self.base.absences.may_miss_mesh() {
             router.replay().end();
         } else if !router.replay().is_over() {
-            let has_told = |peer| has_met_all || router.knows_groups_of(peer);
-            self.base.absences.note_met(has_told);
+            let has_sent_groups = |peer| has_met_all || router.knows_groups_of(peer);
+            self.base.absences.note_met(has_sent_groups);
         }
         self.review_acquaintances();
     }
@@ -49,10 +49,12 @@ impl Core {
     }
 
     pub(super) fn confirm_join(&mut self, client: ClientId, name: &[u8], is_new: bool) {
-        let continuity = match self.base.clients.wants_continuity(client) {
-            false => Continuity::Unasked,
-            true if is_new => Continuity::New,
-            true => Continuity::Continued,
+        let continuity = if !self.base.clients.wants_continuity(client) {
+            Continuity::Unasked
+        } else if is_new {
+            Continuity::New
+        } else {
+            Continuity::Continued
         };
         notify_joined(self.base.clients.replies_mut(), client, name, continuity);
     }

@@ -47,7 +47,7 @@ impl Core {
         self.base.clients.pacing.take_turn(now)
     }
 
-    pub(super) fn take_memory(&mut self, limit: Option<usize>) {
+    pub(super) fn handle_memory_limit(&mut self, limit: Option<usize>) {
         self.budgets = Budgets::of(limit);
         let patterns = &mut self.base.patterns;
         patterns.values.handle_memory(limit);

@@ -27,21 +27,18 @@ impl Core {
         self.base.context.mesh.awake_time(self.base.context.now)
     }
 
-    pub(super) fn take_link_event(&mut self, peer: Instance, event: LinkEvent) {
+    pub(super) fn handle_link_event(&mut self, peer: Instance, event: LinkEvent) {
         // Record the link's new state, and pass even a brief change to the sessions and the router.
         // Queues, services and values learn only of lasting changes, through `share_mesh`.
-        if self
-            .base
-            .context
-            .mesh
-            .change_link(peer, event, self.base.context.now)
-        {
+        let now = self.base.context.now;
+        let has_changed = self.base.context.mesh.change_link(peer, event, now);
+        if has_changed {
             self.base.patterns.share_links(&mut self.base.context);
         }
         self.base.patterns.share_mesh(&mut self.base.context);
     }
 
-    pub(super) fn take_min_copies(&mut self, copies: u8) {
+    pub(super) fn handle_min_copies(&mut self, copies: u8) {
         self.base.context.mesh.handle_min_copies(copies);
         self.base
             .rules
@@ -49,7 +46,7 @@ impl Core {
         self.base.clients.announce_state(&self.base.context.mesh);
     }
 
-    pub(super) fn take_topology(&mut self, topology: Topology) {
+    pub(super) fn handle_topology(&mut self, topology: Topology) {
         let context = &mut self.base.context;
         let patterns = &mut self.base.patterns;
         self.base.rules.handle_record(&topology.record);
@@ -90,7 +87,7 @@ impl Core {
                     patterns.queues.note_lost(*gone, message);
                 }
             }
-            context.sessions.forget_others(*gone);
+            context.sessions.discard_requests_and_copies(*gone);
         }
 
         patterns.share_links(context);
@@ -101,14 +98,16 @@ impl Core {
 
         // Resend this node's state to each peer that was considered dead and is live again, as for
         // a new session. Requests and tasks for that peer were dropped meanwhile.
-        returned.into_iter().for_each(|it| self.begin_session(it));
+        for peer in returned {
+            self.begin_session(peer);
+        }
         self.review_absences();
         self.review_barriers();
         self.review_acquaintances();
         for (rules, positions) in gossiped {
             let mut notes = RuleNotes::default();
             notes.positions.push(positions);
-            self.take_member_rules(rules.version.instance, vec![rules], notes);
+            self.handle_member_rules(rules.version.instance, vec![rules], notes);
         }
         self.review_rules();
     }

@@ -30,7 +30,7 @@ pub struct Move {
 /// The progress of this node's hand-offs and replication at the last call of `Core::review_move`.
 /// The next call compares with it to detect a stall.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Course {
+pub(super) struct MoveProgress {
     /// The bytes that this node had yet to hand off or replicate at the last call of
     /// `Core::review_move`.
     left_bytes: usize,
@@ -46,7 +46,7 @@ impl Core {
     /// calls.
     pub fn review_move(&mut self, now: Time) -> Option<Move> {
         self.enter(now);
-        let earlier = self.course.take();
+        let earlier = self.move_progress.take();
         let queues = self.queues();
         let values = self.values();
         let mesh = self.mesh();
@@ -71,7 +71,7 @@ impl Core {
                 && held_bytes < before.held_bytes + RECEIVED_BYTES
                 && reports == before.reports
         });
-        let course = self.course.insert(Course {
+        let move_progress = self.move_progress.insert(MoveProgress {
             left_bytes: left.bytes,
             reports,
             advanced_at: stalled.map_or(now, |it| it.advanced_at),
@@ -81,7 +81,7 @@ impl Core {
             tasks: tasks.items as u64,
             topics: topics.items as u64,
             bytes: left.bytes as u64,
-            stalled_seconds: now.since(course.advanced_at).as_secs(),
+            stalled_seconds: now.since(move_progress.advanced_at).as_secs(),
         })
     }
 
@@ -89,6 +89,10 @@ impl Core {
     /// other nodes have them. It is 0 if no node can take them over.
     pub fn replica_bytes(&self) -> usize {
         let replicas = self.queues().moving().replicas + self.values().moving().replicas;
-        usize::from(self.mesh().has_successor()) * replicas.bytes
+        if self.mesh().has_successor() {
+            replicas.bytes
+        } else {
+            0
+        }
     }
 }

@@ -32,21 +32,28 @@ impl Core {
         let mut removed = self.base.rules.removed(now);
         let mut searched = 0;
         removed.retain(|(prefix, _)| {
-            let longer: Vec<_> = self
+            let longer_prefixes: Vec<_> = self
                 .base
                 .rules
                 .applied()
                 .iter()
-                .map(|it| &it.prefix)
-                .filter(|it| *it != prefix && it.starts_with(prefix))
+                .map(|rule| &rule.prefix)
+                .filter(|other| *other != prefix && other.starts_with(prefix))
                 .collect();
-            let has_other_rule =
-                |name: &[u8]| longer.iter().any(|it| name.starts_with(it.as_bytes()));
-            let mut topics = self.base.patterns.values.stored_topics(prefix.as_bytes());
-            topics.any(|(name, has_value)| {
+            let has_other_rule = |name: &[u8]| {
+                longer_prefixes
+                    .iter()
+                    .any(|it| name.starts_with(it.as_bytes()))
+            };
+
+            for (name, has_value) in self.base.patterns.values.stored_topics(prefix.as_bytes()) {
                 searched += 1;
-                searched > SEARCHED_TOPICS || has_value && !has_other_rule(name)
-            })
+                if searched > SEARCHED_TOPICS || (has_value && !has_other_rule(name)) {
+                    return true;
+                }
+            }
+
+            false
         });
         removed
     }
@@ -59,7 +66,7 @@ impl Core {
 
     /// Merges and applies the topic rules that the peer `from` has sent. They can be its own, or
     /// those of other members.
-    pub(super) fn take_member_rules(
+    pub(super) fn handle_member_rules(
         &mut self,
         from: Instance,
         members: Vec<MemberRules>,
@@ -120,13 +127,15 @@ impl Core {
         };
         let mut unlinked = members.filter(|it| !mesh.is_linked(*it));
 
+        if !self.base.rules.keeps() || self.edges.is_edge() {
+            return Vec::new();
+        }
+
         // Gossip the rules only if an unlinked member may lack them, or if no peer can link to this
         // node. In the second case, the peers count this node as dead, and would drop its rules
         // after an hour without this gossip.
-        if !self.base.rules.keeps()
-            || self.edges.is_edge()
-            || !(mesh.is_unreachable() || unlinked.any(may_lack))
-        {
+        let is_needed = mesh.is_unreachable() || unlinked.any(may_lack);
+        if !is_needed {
             return Vec::new();
         }
         self.base.rules.to_gossiped().unwrap_or_default()

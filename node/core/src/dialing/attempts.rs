@@ -38,10 +38,12 @@ impl Route {
     /// Writes this route into the `Hello` that this node sends, so that the peer can use the same
     /// relay to dial back.
     pub fn announce(self, mut hello: Hello) -> Hello {
-        let field = self
-            .relay()
-            .map(|it| (RELAY_FIELD, it.0.to_le_bytes().into()));
-        hello.more.fields.extend(field);
+        if let Self::Through(relay) = self {
+            hello
+                .more
+                .fields
+                .insert(RELAY_FIELD, relay.0.to_le_bytes().into());
+        }
         hello
     }
 }
@@ -137,7 +139,7 @@ impl Outputs {
     }
 
     pub(super) fn set_needs(&mut self, needs: impl Iterator<Item = (Instance, Need)>) {
-        self.needs = needs.filter(|it| it.1 != Need::default()).collect();
+        self.needs = needs.filter(|(_, need)| *need != Need::default()).collect();
     }
 
     pub(super) fn connect(&mut self, peer: Instance, route: Route) -> Attempt {
@@ -197,7 +199,8 @@ impl Outputs {
     pub(super) fn close(&mut self, attempts: impl IntoIterator<Item = Attempt>) {
         for attempt in attempts {
             self.note_failed(attempt);
-            if !self.direct.cancel(attempt) && !self.relayed.cancel(attempt) {
+            let was_waiting = self.direct.cancel(attempt) || self.relayed.cancel(attempt);
+            if !was_waiting {
                 self.push(Output::Close(attempt));
             }
         }

@@ -113,24 +113,28 @@ impl Dial {
         self.link.is_some_and(|it| it.is_resting)
     }
 
-    /// Whether neither gossip nor this node has a doubt about the peer or the direct route to it.
+    /// Whether the peer is alive and not suspected, and its link is direct and needs no search.
     pub(super) fn may_rest(&self) -> bool {
         self.is_alive() && self.route() == Some(Route::Direct) && matches!(self.phase, Phase::Idle)
     }
 
-    /// Notes that the link rests, or `until` when it has rested.
+    /// Notes that the link begins to rest (`until` is `None`), or that its rest ends at `until`.
     pub(super) fn set_rest(&mut self, until: Option<Time>) {
         let Some(link) = &mut self.link else {
             return;
         };
-        if let Some(until) = until.filter(|_| link.is_resting) {
+        if let Some(until) = until
+            && link.is_resting
+        {
             link.overdue_at = until + LINK_OVERDUE_AFTER;
         }
         link.is_resting = until.is_none();
     }
 
     pub(super) fn set_state(&mut self, state: State, now: Time) {
-        if std::mem::replace(&mut self.state, state) == State::Dead && state != State::Dead {
+        let is_revived = self.state == State::Dead && state != State::Dead;
+        self.state = state;
+        if is_revived {
             self.hurry(now);
         }
     }
@@ -284,8 +288,9 @@ impl Dial {
         self.phase = Phase::Idle;
         self.tries_plain = !self.tries_plain;
         self.back_off(now);
-        let counts = route == Route::Direct && failure != Failure::OtherProcess;
-        self.failed_handshakes = self.failed_handshakes.saturating_add(counts.into());
+        if route == Route::Direct && failure != Failure::OtherProcess {
+            self.failed_handshakes = self.failed_handshakes.saturating_add(1);
+        }
         if self.prefers_relays() {
             let mut search = Search::new(now);
             search.end_head_start(now);
@@ -377,16 +382,17 @@ impl Dial {
             return false;
         };
         let is_complete = self.refusal.had_link() && search.has_asked_all(usable);
-        let is_open = |attempt: &Attempt| {
-            attempt
-                .route()
-                .relay()
-                .is_some_and(|it| usable.contains(&it))
-                && !(self.is_dead() && outputs.awaits_slot(*attempt))
+        let is_pending = |attempt: &Attempt| {
+            let Route::Through(relay) = attempt.route() else {
+                return false;
+            };
+            let counts_as_failed = self.is_dead() && outputs.awaits_slot(*attempt);
+            usable.contains(&relay) && !counts_as_failed
         };
+
         search.has_asked()
             && (is_complete || self.state != State::Alive)
-            && !self.racing.iter().any(is_open)
+            && !self.racing.iter().any(is_pending)
     }
 
     fn search_at(&self) -> Time {
@@ -424,8 +430,12 @@ impl Dial {
     }
 
     fn take_racing(&mut self, attempt: Attempt) -> bool {
-        let at = self.racing.iter().position(|it| *it == attempt);
-        at.map(|at| self.racing.remove(at)).is_some()
+        let Some(index) = self.racing.iter().position(|it| *it == attempt) else {
+            return false;
+        };
+
+        self.racing.remove(index);
+        true
     }
 
     fn race(&mut self, route: Route, outputs: &mut Outputs) {

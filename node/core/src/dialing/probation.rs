@@ -34,7 +34,8 @@ impl Probation {
     /// Notes that a test connection has reached the peer directly. Returns whether the direct route
     /// has now worked for long enough that the relayed link should switch back to it.
     pub(super) fn note_answer(&mut self, now: Time) -> bool {
-        now >= *self.answers_since.get_or_insert(now) + self.length
+        let since = *self.answers_since.get_or_insert(now);
+        now >= since + self.length
     }
 
     pub(super) fn note_failure(&mut self) {

@@ -56,7 +56,8 @@ impl Refusal {
     /// has ended, and the core has not been told yet. The caller must still check that no relay
     /// reaches the peer.
     pub(super) fn counts(&self) -> bool {
-        self.is_unreported && (!self.was_relayed || self.has_broken && self.has_witness)
+        let is_corroborated = self.has_broken && self.has_witness;
+        self.is_unreported && (!self.was_relayed || is_corroborated)
     }
 
     pub(super) fn note_reported(&mut self) {

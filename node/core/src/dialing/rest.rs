@@ -41,8 +41,8 @@ pub struct RestContext<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Awake,
-    /// The link's silence counts as a fault, although the last command was REST. The dialer awaits
-    /// the answer to it, or the acceptor awaits the overdue next one.
+    /// The last command was REST, but silence counts as a fault. At the dialer, that REST is still
+    /// unanswered. At the acceptor, the next REST is overdue.
     Expecting,
     Resting,
 }
@@ -82,7 +82,8 @@ impl Rest {
         }
     }
 
-    /// If not, the dialer must call [`Rest::wake`] before it sends a message.
+    /// Whether the link is awake. If not, the dialer must call [`Rest::wake`] before it sends a
+    /// message.
     pub fn is_awake(&self) -> bool {
         self.phase == Phase::Awake
     }
@@ -206,8 +207,10 @@ impl Rest {
         }
     }
 
-    /// A stall of this node does not count as rest, because messages may have waited meanwhile. The
-    /// acceptor then takes them for old, as it does after any missing ping.
+    /// Adds the time since the last call to the length of the rest.
+    ///
+    /// A stall of this node does not count, because messages may have waited meanwhile. The
+    /// acceptor then treats these messages as old, as it does after any missing ping.
     fn count_rest(&mut self, now: Time) {
         let passed = now.saturating_sub(self.counted_at);
         self.counted_at = now;

@@ -92,12 +92,18 @@ impl Search {
             return Vec::new();
         }
         self.next_at = now + FIRST_RELAY_PAUSE;
-        let is_new = std::mem::replace(&mut self.proven, relays.proven) != relays.proven;
-        let proven = relays.proven.filter(|_| is_new && self.has_asked());
-        proven
-            .filter(|it| (relays.usable)().contains(it))
-            .into_iter()
-            .collect()
+        let is_new = self.proven != relays.proven;
+        self.proven = relays.proven;
+
+        if let Some(relay) = relays.proven
+            && is_new
+            && self.has_asked()
+            && (relays.usable)().contains(&relay)
+        {
+            vec![relay]
+        } else {
+            Vec::new()
+        }
     }
 
     pub(super) fn deadline(&self, peer: State) -> Time {

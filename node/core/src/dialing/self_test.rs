@@ -11,7 +11,7 @@ use crate::mesh::{Instance, SMALL_MESH, Time, mix};
 
 /// How many members the self-test tries as relays at first, before it tries all others. One
 /// successful connection passes the test.
-const FIRST: usize = 3;
+const FIRST_ROUND_RELAYS: usize = 3;
 
 /// This node's attempts to connect to itself through other members.
 ///
@@ -83,7 +83,7 @@ impl SelfTest {
 
         if self.asked.is_empty() {
             self.shuffle(&mut relays);
-            relays.truncate(FIRST);
+            relays.truncate(FIRST_ROUND_RELAYS);
             self.next_at = now + SELF_TEST_PAUSE;
             self.has_evidence = false;
         }

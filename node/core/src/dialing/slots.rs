@@ -10,7 +10,8 @@ use super::timers::{OVERLOAD_LAG, OVERLOAD_LASTS, SLOT_TAKEN_FOR, STARVATION_LAG
 use crate::mesh::{SMALL_MESH, Time};
 use crate::peers::TICK;
 
-/// With a round trip of 100 ms, a new node has 250 links within 2 s.
+/// The limits of a node that is not overloaded. With a round trip of 100 ms, they let a new node
+/// open 250 links within 2 s.
 const USUAL: Limits = Limits {
     direct: 64,
     relayed: 32,
@@ -21,7 +22,7 @@ const OVERLOADED: Limits = Limits {
     relayed: 2,
 };
 
-/// How urgently a link is needed. The first goes first.
+/// How urgently a link is needed. The most urgent variant comes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Need {
     /// Messages wait for a live peer.
@@ -29,7 +30,7 @@ pub(super) enum Need {
     #[default]
     Idle,
     /// The peer is reported dead.
-    Doubtful,
+    Dead,
 }
 
 /// The numbers of slots.
@@ -74,13 +75,15 @@ impl Load {
         self.is_large && now < self.starved_until
     }
 
-    /// A small mesh has none.
+    /// The current limits on connection attempts. A small mesh has none.
     pub(super) fn limits(&self, now: Time) -> Option<Limits> {
-        self.is_large.then_some(if now < self.overloaded_until {
-            OVERLOADED
+        if !self.is_large {
+            None
+        } else if now < self.overloaded_until {
+            Some(OVERLOADED)
         } else {
-            USUAL
-        })
+            Some(USUAL)
+        }
     }
 }
 

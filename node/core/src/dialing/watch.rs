@@ -37,7 +37,8 @@ impl Watch {
                 .range(me..)
                 .chain(dials.range(..me))
                 .filter(|(_, dial)| dial.is_alive());
-            self.peers.extend(alive.take(WATCHED).map(|it| *it.0));
+            self.peers
+                .extend(alive.take(WATCHED).map(|(peer, _)| *peer));
         }
 
         let failing = self.peers.iter().filter(|it| !dials[*it].works(now));
@@ -46,13 +47,13 @@ impl Watch {
         self.is_alarmed && !was_alarmed
     }
 
-    /// Chooses substitutes while the alarm lasts. The links to the `doubted` peers have not been
-    /// pinged since it began.
+    /// Chooses substitutes while the alarm lasts. The links to the peers in `ping_due` have not
+    /// been pinged since the alarm began.
     pub(super) fn substitute(
         &mut self,
         me: Instance,
         dials: &BTreeMap<Instance, Dial>,
-        doubted: &BTreeSet<Instance>,
+        ping_due: &BTreeSet<Instance>,
         now: Time,
     ) {
         if !self.is_alarmed {
@@ -62,7 +63,7 @@ impl Watch {
         self.substitutes.retain(works);
         for (peer, dial) in dials.range(me..).chain(dials.range(..me)) {
             let is_needed = self.substitutes.len() < WATCHED && self.may_rest(*peer);
-            if is_needed && dial.is_resting() && !doubted.contains(peer) {
+            if is_needed && dial.is_resting() && !ping_due.contains(peer) {
                 self.substitutes.push(*peer);
             }
         }

@@ -66,8 +66,8 @@ pub(super) struct Drain {
     /// What the debug log last named as the drain's wait.
     logged_wait: &'static str,
     /// The jobs and edges that were left when the node began to disconnect them.
-    left_jobs: Option<usize>,
-    left_edges: Option<usize>,
+    abandoned_jobs: Option<usize>,
+    abandoned_edges: Option<usize>,
 }
 
 /// Why a drain keeps serving its clients, although its current step may be complete.
@@ -99,17 +99,29 @@ impl Senders {
     /// would be lost with this node, or if their messages get stuck while the drain `is_waiting`
     /// for running jobs or slow readers.
     fn review(&mut self, core: &mut Core, is_waiting: bool, now: Time) -> Option<Act> {
-        if core.would_lose_tasks() && !std::mem::replace(&mut self.are_pushers_stopped, true) {
+        if core.would_lose_tasks() && !self.are_pushers_stopped {
+            self.are_pushers_stopped = true;
             return Some(Act::StopPushers);
-        } else if !is_waiting {
+        }
+        if !is_waiting {
             return None;
-        } else if self.marked_at.is_none() {
+        }
+
+        let Some(marked_at) = self.marked_at else {
             core.mark_sent(now);
             self.marked_at = Some(now);
+            return None;
+        };
+        if now < marked_at + SENDER_STUCK_AFTER {
+            return None;
         }
-        self.marked_at
-            .take_if(|at| now >= *at + SENDER_STUCK_AFTER)?;
-        (!core.has_forwarded_marked()).then_some(Act::StopSenders)
+
+        self.marked_at = None;
+        if core.has_forwarded_marked() {
+            None
+        } else {
+            Some(Act::StopSenders)
+        }
     }
 
     /// Once the publishers and pushers that the drain is closing have disconnected, notes how much
@@ -117,7 +129,10 @@ impl Senders {
     fn follow(&mut self, core: &mut Core, connections: Connections, now: Time) {
         let is_any_left = self.are_all_closing && connections.has_publishers;
         let are_closing = connections.has_stopped_senders || is_any_left;
-        if std::mem::replace(&mut self.were_closing, are_closing) && !are_closing {
+        let have_closed = self.were_closing && !are_closing;
+        self.were_closing = are_closing;
+
+        if have_closed {
             core.mark_sent(now);
             self.marked_at = None;
         }
@@ -127,7 +142,7 @@ impl Senders {
 impl Drain {
     pub(super) fn begin(core: &mut Core, timeout: Time, now: Time) -> Self {
         let steps = Steps::begin(now).within(timeout);
-        core.limit_edge_moves(steps.patience_ends(), now);
+        core.limit_edge_moves(steps.wait_deadline(), now);
         core.handle(Input::Leaving, now);
         core.mark_sent(now);
         Self {
@@ -139,8 +154,8 @@ impl Drain {
             has_announced: false,
             hold: None,
             logged_wait: "",
-            left_jobs: None,
-            left_edges: None,
+            abandoned_jobs: None,
+            abandoned_edges: None,
         }
     }
 
@@ -158,8 +173,11 @@ impl Drain {
         let wait = self.waits_for();
         if let Some(act) = act {
             decisions.note(|| format!("drain: {}", act.describe()));
-        } else if std::mem::replace(&mut self.logged_wait, wait) != wait && !wait.is_empty() {
-            decisions.note(|| format!("drain: its next step waits for {wait}"));
+        } else if self.logged_wait != wait {
+            self.logged_wait = wait;
+            if !wait.is_empty() {
+                decisions.note(|| format!("drain: its next step waits for {wait}"));
+            }
         }
         act
     }
@@ -172,8 +190,9 @@ impl Drain {
         now: Time,
     ) -> Option<Act> {
         self.senders.follow(core, connections, now);
-        let do_all_stop = !core.mesh().live().is_empty() && !core.mesh().has_successor();
-        if do_all_stop && !std::mem::replace(&mut self.senders.are_all_stopped, true) {
+        let is_mesh_stopping = !core.mesh().live().is_empty() && !core.mesh().has_successor();
+        if is_mesh_stopping && !self.senders.are_all_stopped {
+            self.senders.are_all_stopped = true;
             core.base.patterns.router.refuse_values();
             return Some(Act::StopAllSenders);
         }
@@ -195,14 +214,18 @@ impl Drain {
         }
         let others: Vec<_> = members.into_iter().flat_map(Members::handing_off).collect();
         let facts = self.facts(core, &others, connections);
-        let act = self.hold.is_none().then(|| self.steps.advance(&facts, now));
-        let Some(act) = act.flatten() else {
+        let act = match self.hold {
+            Some(_) => None,
+            None => self.steps.advance(&facts, now),
+        };
+        let Some(act) = act else {
             let has_handed_off = !facts.is_in_view && facts.has_moved && facts.do_senders_flow();
-            let needs_owners = do_all_stop && !facts.has_finished_jobs;
-            let announces = has_handed_off && !needs_owners && !self.has_announced;
-            self.has_announced |= announces;
-            let act = announces.then_some(Act::AnnounceHandOff);
-            return act.or_else(|| self.senders.review(core, self.steps.awaits_clients(), now));
+            let needs_owners = is_mesh_stopping && !facts.has_finished_jobs;
+            if has_handed_off && !needs_owners && !self.has_announced {
+                self.has_announced = true;
+                return Some(Act::AnnounceHandOff);
+            }
+            return self.senders.review(core, self.steps.awaits_clients(), now);
         };
         invariant(
             "a node withdraws and leaves only when it is drained",
@@ -215,9 +238,12 @@ impl Drain {
     fn find_hold(&self, core: &Core, now: Time) -> Option<Hold> {
         let expects_worker = || core.services().expects_worker(self.requests_until, now);
         if self.steps.may_await_worker(now) && expects_worker() {
-            return Some(Hold::Worker);
+            Some(Hold::Worker)
+        } else if self.steps.may_await_disk(now) && core.is_erasing() {
+            Some(Hold::Disk)
+        } else {
+            None
         }
-        (self.steps.may_await_disk(now) && core.is_erasing()).then_some(Hold::Disk)
     }
 
     fn perform(&mut self, core: &mut Core, act: Act, others: Vec<Instance>, now: Time) {
@@ -243,11 +269,11 @@ impl Drain {
                 self.senders.were_closing = true;
             }
             Act::RetireWorkers => {
-                self.left_jobs = Some(core.queues().workers().jobs());
+                self.abandoned_jobs = Some(core.queues().workers().jobs());
                 core.handle(Input::Retiring, now);
             }
             Act::Withdraw => {
-                self.left_edges = Some(core.unmoved_edges());
+                self.abandoned_edges = Some(core.unmoved_edges());
                 core.handle(Input::Withdrawal, now);
             }
             Act::StopSenders
@@ -303,11 +329,11 @@ impl Drain {
     pub(super) fn abandoned(&self, core: &Core) -> Abandoned {
         Abandoned {
             jobs: self
-                .left_jobs
+                .abandoned_jobs
                 .unwrap_or_else(|| core.queues().workers().jobs())
                 + core.jobs_of_hub(),
             requests: core.services().abandoned() + core.services().unfinished(),
-            edges: self.left_edges.unwrap_or_else(|| core.unmoved_edges()),
+            edges: self.abandoned_edges.unwrap_or_else(|| core.unmoved_edges()),
         }
     }
 }

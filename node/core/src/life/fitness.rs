@@ -42,7 +42,7 @@ pub(super) struct Fitness {
     is_weightless: bool,
     pub(super) reach: Reach,
     /// Since when another member has been alive, and so could have dialed this node.
-    in_company_since: Option<Time>,
+    expects_links_since: Option<Time>,
     /// Since when at least two other members have been alive without reporting a fault of their
     /// links. Only then does a failed self-test count against this node. With a single other
     /// member, either of the two could be at fault.
@@ -51,10 +51,10 @@ pub(super) struct Fitness {
     /// no peer. Cleared once the node has decided whether that period counts as flapping.
     absence: Option<(Time, Time)>,
     /// This node's links or its disk were failing at the last check.
-    has_failed: bool,
+    is_failing: bool,
     /// This node's links or disk have failed, and its recovery is not counted yet. Such a failure
     /// counts as flapping even if no member has suspected this node of being dead.
-    had_failed: bool,
+    has_uncounted_failure: bool,
     returns: u8,
     working_since: Time,
     /// Whether this node still waits to own data again after flapping. The wait starts again
@@ -83,9 +83,14 @@ impl Fitness {
         let failure = self.failure(core, members, now);
         self.count_returns(mesh, failure.is_some(), now);
 
-        let reason = failure
-            .or(self.is_weightless.then_some(Standby::Weightless))
-            .or(self.must_wait(members, now).then_some(Standby::Flapping));
+        // `must_wait` also ends an expired wait, so it runs even if another reason applies.
+        let must_wait = self.must_wait(members, now);
+        let reason = match failure {
+            Some(_) => failure,
+            None if self.is_weightless => Some(Standby::Weightless),
+            None if must_wait => Some(Standby::Flapping),
+            None => None,
+        };
         let mut fitter = members
             .staying()
             .filter(|(_, it)| it.reason < reason)
@@ -111,30 +116,39 @@ impl Fitness {
 
     fn failure(&mut self, core: &Core, members: &Members, now: Time) -> Option<Standby> {
         let mesh = core.mesh();
-        let company = self.in_company_since.unwrap_or(now);
+
         let linkable = members.linkable(&self.reach.unlinked);
         let is_any_heard = members.is_any_alive() || !self.reach.unlinked.is_empty();
         // Expect links only from members that do not report themselves unreachable, because a
         // missing link is otherwise their fault. Once this node has failed, any member counts.
-        let has_company = linkable > 0 || self.has_failed && is_any_heard;
-        self.in_company_since = has_company.then_some(company);
+        let expects_links = linkable > 0 || (self.is_failing && is_any_heard);
+        if expects_links {
+            self.expects_links_since.get_or_insert(now);
+        } else {
+            self.expects_links_since = None;
+        }
 
-        let targets = self.has_targets_since.unwrap_or(now);
-        let is_proven = self.has_failed && self.has_targets_since.is_some();
+        let is_proven = self.is_failing && self.has_targets_since.is_some();
         let needed = if is_proven { 1 } else { 2 };
-        self.has_targets_since = (linkable >= needed).then_some(targets);
+        if linkable >= needed {
+            self.has_targets_since.get_or_insert(now);
+        } else {
+            self.has_targets_since = None;
+        }
 
         let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
         // Measure how long the links or the disk have failed only from the end of this node's last
         // pause, so that a pause is not taken for a failure. A failure found earlier still counts.
-        let excused = if self.has_failed {
+        let measured_from = if self.is_failing {
             Time::ZERO
         } else {
             resumed_at
         };
         let lasts =
-            |since: Option<Time>, time| since.is_some_and(|it| now >= it.max(excused) + time);
-        let unlinked_since = self.in_company_since.map(|it| it.max(mesh.received_at()));
+            |since: Option<Time>, time| since.is_some_and(|it| now >= it.max(measured_from) + time);
+        let unlinked_since = self
+            .expects_links_since
+            .map(|it| it.max(mesh.received_at()));
         let failing_since = self
             .has_targets_since
             .zip(self.reach.failing_since)
@@ -158,22 +172,25 @@ impl Fitness {
     /// Updates the count of this node's recoveries, which reveals flapping. A recovery from failing
     /// links or a failing disk always counts. One from a pause or from silent links counts only if
     /// a member has suspected this node of being dead.
-    fn count_returns(&mut self, mesh: &Mesh, has_failed: bool, now: Time) {
-        self.has_failed = has_failed;
-        self.had_failed |= has_failed;
+    fn count_returns(&mut self, mesh: &Mesh, is_failing: bool, now: Time) {
+        self.is_failing = is_failing;
+        self.has_uncounted_failure |= is_failing;
         let pause = mesh.pause().filter(|it| it.resumed_at > self.working_since);
-        if has_failed || pause.is_some() || now >= mesh.received_at() + SELF_ABSENT_AFTER {
+        if is_failing || pause.is_some() || now >= mesh.received_at() + SELF_ABSENT_AFTER {
             let begin = pause.map_or(now, |it| it.resumed_at);
             let first = self.absence.map_or(begin, |(first, _)| first);
             self.absence = Some((first, now));
             self.working_since = now;
         } else if let Some((first, last)) = self.absence {
-            let was_missed =
-                std::mem::take(&mut self.had_failed) || mesh.suspected_at() >= Some(first);
-            self.returns = MOST_RETURNS.min(self.returns + u8::from(was_missed));
-            self.is_waiting |= was_missed;
-            self.absence
-                .take_if(|_| was_missed || now >= last + SUSPICION_ARRIVES_WITHIN);
+            let counts_as_flapping = std::mem::take(&mut self.has_uncounted_failure)
+                || mesh.suspected_at() >= Some(first);
+            if counts_as_flapping {
+                self.returns = MOST_RETURNS.min(self.returns + 1);
+                self.is_waiting = true;
+            }
+            if counts_as_flapping || now >= last + SUSPICION_ARRIVES_WITHIN {
+                self.absence = None;
+            }
         } else if now >= self.working_since + FLAPPING_FORGOTTEN_AFTER {
             self.returns = 0;
         }

@@ -74,7 +74,7 @@ impl Members {
     pub(super) fn handing_off(&self) -> impl Iterator<Item = Instance> {
         self.others
             .iter()
-            .filter(|(_, it)| it.leaving)
-            .filter_map(|(instance, it)| (!it.has_handed_off()).then_some(*instance))
+            .filter(|(_, member)| member.leaving && !member.has_handed_off())
+            .map(|(instance, _)| *instance)
     }
 }

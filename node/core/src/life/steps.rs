@@ -156,9 +156,9 @@ pub struct Steps {
     since: Time,
     /// When the drain stops waiting for running tasks, for clients that read slowly, for edges, and
     /// for other draining nodes.
-    patience_ends: Time,
+    wait_deadline: Time,
     /// When the drain disconnects the clients, even if this node has not handed off all its data.
-    service_ends: Time,
+    disconnect_deadline: Time,
 }
 
 impl Steps {
@@ -167,8 +167,8 @@ impl Steps {
         Self {
             step: Step::View,
             since: now,
-            patience_ends: Time::MAX,
-            service_ends: Time::MAX,
+            wait_deadline: Time::MAX,
+            disconnect_deadline: Time::MAX,
         }
     }
 
@@ -178,20 +178,20 @@ impl Steps {
         let end = self.since.saturating_add(timeout);
         let reserve = DRAIN_RESERVE.min(timeout / 4);
         Self {
-            patience_ends: end - reserve,
-            service_ends: end - reserve / 3,
+            wait_deadline: end - reserve,
+            disconnect_deadline: end - reserve / 3,
             ..self
         }
     }
 
-    pub(super) fn patience_ends(&self) -> Time {
-        self.patience_ends
+    pub(super) fn wait_deadline(&self) -> Time {
+        self.wait_deadline
     }
 
     /// Advances the drain through the steps whose conditions `facts` meets, and returns the first
     /// action that becomes due. Call it again with new facts until it returns `None`.
     pub fn advance(&mut self, facts: &Facts, now: Time) -> Option<Act> {
-        while self.is_through(facts, now) {
+        while self.is_step_complete(facts, now) {
             let (next, act) = match self.step {
                 Step::View => (Step::Copies, None),
                 Step::Copies => (Step::Jobs, None),
@@ -220,10 +220,10 @@ impl Steps {
         None
     }
 
-    fn is_through(&self, facts: &Facts, now: Time) -> bool {
+    fn is_step_complete(&self, facts: &Facts, now: Time) -> bool {
         let waited = now.saturating_sub(self.since);
-        let gives_up = now >= self.patience_ends;
-        let must_close = now >= self.service_ends;
+        let gives_up = now >= self.wait_deadline;
+        let must_close = now >= self.disconnect_deadline;
         // The last steps check again that this node has left the ring. A node without peers passes
         // that check in the first step, but may have met a peer since.
         let is_done = facts.is_drained && !facts.is_in_view;
@@ -258,24 +258,28 @@ impl Steps {
     /// Whether the current step may wait for a service's worker to return. The node still serves
     /// all clients in the first of these steps. The others catch later requests.
     pub(super) fn may_await_worker(&self, now: Time) -> bool {
-        let is_such = matches!(
+        let is_waiting_step = matches!(
             self.step,
             Step::Others | Step::Callers | Step::Workers | Step::LastMessages
         );
-        is_such && now < self.patience_ends
+        is_waiting_step && now < self.wait_deadline
     }
 
-    /// A request that is open since this time is too slow to be repeated before the drain ends,
-    /// with a fifth of the time to spare. `None` once all requesters are being disconnected.
+    /// The time at or before which an open request counts as slow: another request of that length
+    /// would take over four fifths of the time until the drain disconnects its clients. `None` once
+    /// all requesters are being disconnected.
     pub(super) fn slow_call_since(&self, now: Time) -> Option<Time> {
-        let left = self.service_ends.checked_sub(now)?;
-        now.checked_sub(left / 5 * 4)
-            .filter(|_| self.step < Step::Callers)
+        if self.step >= Step::Callers {
+            return None;
+        }
+
+        let time_left = self.disconnect_deadline.checked_sub(now)?;
+        now.checked_sub(time_left / 5 * 4)
     }
 
     /// Whether this is the last step in which the node serves all clients, and has time to spare.
     pub(super) fn may_await_disk(&self, now: Time) -> bool {
-        self.step == Step::Others && now < self.patience_ends
+        self.step == Step::Others && now < self.wait_deadline
     }
 
     /// Describes for operators what the current step of the drain waits for.

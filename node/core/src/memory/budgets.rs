@@ -78,9 +78,10 @@ impl Budgets {
         self.memory.is_some()
     }
 
-    /// The bytes of all idempotency keys together. They give up to half of their part to the node's
-    /// tasks and replicas, which take `task_bytes`: after the loss of a node, the whole part would
-    /// not fit beside full queues. Without a memory limit, only the number of keys is limited.
+    /// The budget for all idempotency keys together, in bytes. It shrinks by up to half as the
+    /// node's tasks and replicas (`task_bytes`) grow, because the full budget would not fit beside
+    /// full queues after the loss of a node. Without a memory limit, only the number of keys is
+    /// limited.
     pub(crate) fn key_bytes(self, task_bytes: usize) -> usize {
         let most = self.part(KEYS_FRACTION);
         most - task_bytes.min(most) / 2

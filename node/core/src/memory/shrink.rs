@@ -16,14 +16,14 @@ pub(crate) trait Shrink {
 
 /// The capacity to which a collection with this many `items` should shrink. `None` unless its
 /// `capacity` is far too large.
-fn fewer(items: usize, capacity: usize) -> Option<usize> {
+fn reduced_capacity(items: usize, capacity: usize) -> Option<usize> {
     // Shrink only if less than an eighth of the capacity is used, so that reallocations are rare.
     (capacity > 8 * MIN_CAPACITY.max(items)).then_some(MIN_CAPACITY.max(2 * items))
 }
 
 impl<T> Shrink for VecDeque<T> {
     fn shrink(&mut self) {
-        if let Some(capacity) = fewer(self.len(), self.capacity()) {
+        if let Some(capacity) = reduced_capacity(self.len(), self.capacity()) {
             self.shrink_to(capacity);
         }
     }
@@ -31,7 +31,7 @@ impl<T> Shrink for VecDeque<T> {
 
 impl<K: Eq + std::hash::Hash, V, S: std::hash::BuildHasher> Shrink for HashMap<K, V, S> {
     fn shrink(&mut self) {
-        if let Some(capacity) = fewer(self.len(), self.capacity()) {
+        if let Some(capacity) = reduced_capacity(self.len(), self.capacity()) {
             self.shrink_to(capacity);
         }
     }
@@ -39,7 +39,7 @@ impl<K: Eq + std::hash::Hash, V, S: std::hash::BuildHasher> Shrink for HashMap<K
 
 impl<T: Eq + std::hash::Hash, S: std::hash::BuildHasher> Shrink for HashSet<T, S> {
     fn shrink(&mut self) {
-        if let Some(capacity) = fewer(self.len(), self.capacity()) {
+        if let Some(capacity) = reduced_capacity(self.len(), self.capacity()) {
             self.shrink_to(capacity);
         }
     }

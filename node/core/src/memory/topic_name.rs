@@ -18,7 +18,10 @@ pub(crate) struct TopicName(Storage);
 
 #[derive(Clone, Debug)]
 enum Storage {
-    Inline(u8, [u8; INLINE_BYTES]),
+    Inline {
+        length: u8,
+        bytes: [u8; INLINE_BYTES],
+    },
     Shared(Rc<[u8]>),
 }
 
@@ -41,7 +44,10 @@ impl From<&[u8]> for TopicName {
         }
         let mut bytes = [0; INLINE_BYTES];
         bytes[..name.len()].copy_from_slice(name);
-        Self(Storage::Inline(name.len() as u8, bytes))
+        Self(Storage::Inline {
+            length: name.len() as u8,
+            bytes,
+        })
     }
 }
 
@@ -51,7 +57,7 @@ impl Deref for TopicName {
     #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Storage::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Storage::Inline { length, bytes } => &bytes[..usize::from(*length)],
             Storage::Shared(bytes) => bytes,
         }
     }

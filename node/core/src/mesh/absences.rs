@@ -97,10 +97,10 @@ pub struct Absences {
     changes: u64,
     /// For each peer, the value of the counter `changes` when this node last sent it news about
     /// copies and absent processes.
-    told: BTreeMap<Instance, u64>,
+    sent_changes: BTreeMap<Instance, u64>,
     /// The names of the members whose data may be missing. `review` renews this set.
     awaited: BTreeSet<String>,
-    /// The members that gets no longer wait for, but followers and watchers do.
+    /// The members that followers and watchers still wait for, although a get no longer does.
     doubted: BTreeSet<String>,
     /// This node needs a replica, and has not met its peers since it was alone. It has acked
     /// nothing, so the others probably run without it, and no time proves their data lost.
@@ -117,8 +117,7 @@ pub struct Absences {
 struct Process {
     record: Record,
     attestation: Option<Attestation>,
-    /// While the process is away: when this node learned that, and how long it had been away then.
-    away: Option<(Time, Time)>,
+    away: Option<Away>,
     was_live: bool,
     /// The process appeared after this node joined, and never had a link, so it has no data.
     is_stranger: bool,
@@ -150,6 +149,15 @@ struct Process {
     shared: Option<u64>,
 }
 
+/// For how long a process has been absent.
+#[derive(Clone, Copy, Debug)]
+struct Away {
+    /// When this node learned of the absence.
+    noted_at: Time,
+    /// For how long the process had already been absent at `noted_at`.
+    age: Time,
+}
+
 impl Absences {
     /// The names of the absent members whose data may be missing. Until this node has met a peer,
     /// the set also has the seed addresses that have not answered.
@@ -173,25 +181,30 @@ impl Absences {
     /// address refuses connections counts as cut off rather than ended, because the refusal can
     /// come from a firewall.
     pub(crate) fn is_outnumbered(&self, mesh: &Mesh) -> bool {
-        let near = mesh
+        let in_contact = mesh
             .live
             .iter()
             .filter(|it| !mesh.is_cut_off_from(**it))
             .count();
-        let far = mesh.current().count() - near + self.unmet.len();
-        let is_alone = near == 0 && (far > 0 || self.has_silent_seeds() || mesh.needs_replica());
-        is_alone || far > near + 1 || mesh.is_unreachable()
+        let cut_off = mesh.current().count() - in_contact + self.unmet.len();
+        let is_alone =
+            in_contact == 0 && (cut_off > 0 || self.has_silent_seeds() || mesh.needs_replica());
+        is_alone || cut_off > in_contact + 1 || mesh.is_unreachable()
     }
 
     fn has_silent_seeds(&self) -> bool {
-        self.seeds.as_ref().is_some_and(|it| !it.0.is_empty())
+        self.seeds
+            .as_ref()
+            .is_some_and(|(addresses, _)| !addresses.is_empty())
     }
 
     /// Whether this node and all live peers have joined, and have caught up with each other.
     pub(crate) fn has_met_all(&self, mesh: &Mesh) -> bool {
         let has_caught_up = |id| mesh.has_agreed(id) && !mesh.is_restoring(id);
-        let is_met = |id| mesh.is_linked(id) && has_caught_up(id) || !mesh.is_live(id);
-        (mesh.is_in_ring() || mesh.own_standby().is_some())
+        let is_met = |id| !mesh.is_live(id) || (mesh.is_linked(id) && has_caught_up(id));
+        let has_joined = mesh.is_in_ring() || mesh.own_standby().is_some();
+
+        has_joined
             && self
                 .live()
                 .all(|it| it.is_member && is_met(it.record.process))
@@ -207,8 +220,8 @@ impl Absences {
     /// `mesh` forget the former process of a restarted node.
     pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
         self.observe(mesh, now);
-        let is_stranger =
-            mesh.is_in_ring() || mesh.own_standby().is_some() && !mesh.is_unreachable();
+        let is_on_standby = mesh.own_standby().is_some() && !mesh.is_unreachable();
+        let is_stranger = mesh.is_in_ring() || is_on_standby;
         mesh.handle_topology(topology, now);
         self.own.set_name(name_in(&topology.record, mesh.me));
 
@@ -256,9 +269,14 @@ impl Absences {
     /// nodes have all data.
     pub(crate) fn review(&mut self, mesh: &mut Mesh, now: Time) {
         self.observe(mesh, now);
-        self.is_left_out = mesh.needs_replica()
-            && (mesh.live().is_empty() || self.is_left_out && !self.has_met_all(mesh));
-        self.assume(mesh);
+        if !mesh.needs_replica() {
+            self.is_left_out = false;
+        } else if mesh.live().is_empty() {
+            self.is_left_out = true;
+        } else if self.is_left_out {
+            self.is_left_out = !self.has_met_all(mesh);
+        }
+        self.assume_intact_disks(mesh);
         self.follow_cuts(mesh, now);
         self.forget(mesh, now);
         self.cover();
@@ -272,7 +290,7 @@ impl Absences {
             .processes
             .iter()
             .filter(|(_, it)| it.away.is_some() || it.was_awaited);
-        for process in concerned.map(|it| *it.0).collect::<Vec<_>>() {
+        for process in concerned.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.judge(mesh, process, now);
         }
 
@@ -292,23 +310,23 @@ impl Absences {
         }
 
         mesh.set_doubt(!self.doubted.is_empty());
-        mesh.set_coverage(
-            match (self.awaited.is_empty(), self.unmerged.is_empty()) {
-                (false, _) => Coverage::Partial,
-                (true, false) => Coverage::Merging,
-                (true, true) => Coverage::Complete,
-            },
-            now,
-        );
+        let coverage = if !self.awaited.is_empty() {
+            Coverage::Partial
+        } else if !self.unmerged.is_empty() {
+            Coverage::Merging
+        } else {
+            Coverage::Complete
+        };
+        mesh.set_coverage(coverage, now);
     }
 
     /// Decides whether data of the absent or just returned process `id` may be missing. If so, adds
     /// its name to `awaited`, or to `unmerged` if the data is on its way to the owners. Also adds
     /// the name to `disks` if the data is on an absent or lost disk.
     fn judge(&mut self, mesh: &mut Mesh, id: Instance, now: Time) {
-        let one = &self.processes[&id];
-        let is_away = one.away.is_some();
-        let record = &one.record;
+        let process = &self.processes[&id];
+        let is_away = process.away.is_some();
+        let record = &process.record;
         let had_last_copies = is_away && self.had_last_copies(record);
         let has_last_copies = had_last_copies && record.may_return();
         let is_lost = is_away && self.has_lost_copies(record);
@@ -320,108 +338,123 @@ impl Absences {
 
         // If this node drains, do not count the data of a member that has left as missing. Such a
         // member has taken data with it because the whole mesh is stopping.
-        let stops = mesh.is_leaving && mesh.state_of(id).standing() == Standing::Left;
-        let one = self.processes.get_mut(&id).expect("it was found");
-        one.had_last_copies = had_last_copies;
-        one.record.fate.is_lost |= is_lost;
-        one.returned_at = is_back.then(|| one.returned_at.unwrap_or(now));
+        let is_mesh_stopping = mesh.is_leaving && mesh.state_of(id).standing() == Standing::Left;
+        let process = self.processes.get_mut(&id).expect("it was found");
+        process.had_last_copies = had_last_copies;
+        process.record.fate.is_lost |= is_lost;
+        process.returned_at = is_back.then(|| process.returned_at.unwrap_or(now));
 
-        let fate = one.record.fate;
-        let name = || one.record.name().into();
-        let is_lost = one.record.is_loss_open();
+        let fate = process.record.fate;
+        let name = || process.record.name().into();
+        let is_lost = process.record.is_loss_open();
         // Void the cursors at once, because a restart of the whole mesh would forget the loss. With
         // replicas, the other disks may yet vouch for the data.
         if is_lost && !mesh.needs_replica() {
-            mesh.note_loss(one.age(now), now);
+            mesh.note_loss(process.age(now), now);
         }
 
-        let is_absent = has_last_copies && !is_back && one.record.has_disk();
-        if is_lost || is_absent && !fate.is_forgotten {
+        let is_absent = has_last_copies && !is_back && process.record.has_disk();
+        if is_lost || (is_absent && !fate.is_forgotten) {
             self.disks.insert(name());
         }
 
-        let waited = one.returned_at.map_or(one.age(now), |at| now - at);
-        let is_over = fate.is_accepted || stops || one.age(now).max(waited) >= DATA_LOST_AFTER;
-        let is_given_up =
-            has_last_copies && !is_back || fate.is_lost && !one.record.is_dispensable();
-        let is_doubted = is_over && is_given_up && self.is_left_out && !fate.is_accepted && !stops;
-        one.was_awaited = (has_last_copies || is_lost || is_back) && !is_over || is_doubted;
+        let waited = process.returned_at.map_or(process.age(now), |at| now - at);
+        let has_wait_ended =
+            fate.is_accepted || is_mesh_stopping || process.age(now).max(waited) >= DATA_LOST_AFTER;
+        let is_gone_with_copies = has_last_copies && !is_back;
+        let is_given_up = is_gone_with_copies || (fate.is_lost && !process.record.is_dispensable());
+        let is_doubted = has_wait_ended
+            && is_given_up
+            && self.is_left_out
+            && !fate.is_accepted
+            && !is_mesh_stopping;
+        let may_be_missing = has_last_copies || is_lost || is_back;
+        process.was_awaited = (may_be_missing && !has_wait_ended) || is_doubted;
 
         if is_doubted {
             self.doubted.insert(name());
-        } else if one.was_awaited && is_back && waited < RETURN_MERGE_TIMEOUT {
+        } else if process.was_awaited && is_back && waited < RETURN_MERGE_TIMEOUT {
             self.unmerged.insert(name());
-        } else if one.was_awaited {
+        } else if process.was_awaited {
             self.awaited.insert(name());
-        } else if is_given_up && !stops {
-            mesh.note_loss(one.age(now), now);
+        } else if is_given_up && !is_mesh_stopping {
+            mesh.note_loss(process.age(now), now);
         }
 
-        if is_away && one.was_awaited && one.shared.is_none() {
-            one.share(&mut self.changes);
+        if is_away && process.was_awaited && process.shared.is_none() {
+            process.share(&mut self.changes);
         }
     }
 
     /// Updates each tracked process from `mesh`: whether it is absent, has ended, or has returned.
     fn observe(&mut self, mesh: &Mesh, now: Time) {
         let mut returned = Vec::new();
-        for (id, it) in &mut self.processes {
+        for (id, process) in &mut self.processes {
             let state = mesh.state_of(*id);
-            it.is_stranger &= !state.is_any_up() && it.record.statement.version == 0;
-            it.record.fate.has_joined |= it.is_member && !it.is_stranger;
+            process.is_stranger &= !state.is_any_up() && process.record.statement.version == 0;
+            process.record.fate.has_joined |= process.is_member && !process.is_stranger;
 
-            let fate = it.record.fate;
+            let fate = process.record.fate;
             if mesh.is_live(*id) {
-                if it.away.take().is_some() {
-                    it.record.fate = fate.reset();
-                    it.shared = None;
+                if process.away.take().is_some() {
+                    process.record.fate = fate.reset();
+                    process.shared = None;
                     returned.push(*id);
                 }
-                let is_known = it.is_heard && it.record.statement.version > 0;
-                it.is_current = (is_known || it.is_current)
+                let is_known = process.is_heard && process.record.statement.version > 0;
+                process.is_current = (is_known || process.is_current)
                     && mesh.gap_of(*id) != Some(Gap::Pause)
                     && !mesh.is_unreachable();
-                it.was_live = true;
-                it.is_returning = mesh.gap_of(*id) == Some(Gap::Cut);
+                process.was_live = true;
+                process.is_returning = mesh.gap_of(*id) == Some(Gap::Cut);
                 continue;
             }
 
             // Count the process as absent, because gossip does not report it alive. The exception
             // is a new process that has linked to this node before gossip has heard of it.
-            let is_new = state.standing() == Standing::Unknown && !it.was_live;
+            let is_new = state.standing() == Standing::Unknown && !process.was_live;
             if !(is_new && state.is_accepted()) {
-                it.away.get_or_insert((now, Time::ZERO));
+                process.away.get_or_insert(Away::new(now, Time::ZERO));
             }
 
             // If a peer has left right after a cut, do not assume that this node has its final
             // statement of who has its copies. The peer may have considered this node dead, and so
             // may have left without delivering that statement.
-            let was_skipped = state.standing() == Standing::Left && it.is_returning;
-            it.record.fate.is_witnessed |= std::mem::take(&mut it.is_current) && !was_skipped;
-            it.record.fate.has_ended |= state.is_closed()
-                || state.standing() == Standing::Left
-                || state.standing() == Standing::Unknown && it.was_live;
-            if it.shared.is_some() && it.record.fate != fate {
-                it.share(&mut self.changes);
+            let was_skipped = state.standing() == Standing::Left && process.is_returning;
+            let was_current = std::mem::take(&mut process.is_current);
+            process.record.fate.is_witnessed |= was_current && !was_skipped;
+
+            let is_replaced = state.standing() == Standing::Unknown && process.was_live;
+            process.record.fate.has_ended |=
+                state.is_closed() || state.standing() == Standing::Left || is_replaced;
+            if process.shared.is_some() && process.record.fate != fate {
+                process.share(&mut self.changes);
             }
         }
         // Assume again that each returned process shares copies with every live process. They may
         // start to share copies before this node receives a statement that says so.
-        for it in self.processes.values_mut().filter(|it| it.away.is_none()) {
-            returned
-                .iter()
-                .filter(|id| **id != it.record.process)
-                .for_each(|id| _ = it.record.statement.released.remove(id));
+        for process in self.processes.values_mut().filter(|it| it.away.is_none()) {
+            let record = &mut process.record;
+            for id in &returned {
+                if *id != record.process {
+                    record.statement.released.remove(id);
+                }
+            }
         }
     }
 
     fn forget(&mut self, mesh: &Mesh, now: Time) {
         let is_full = self.processes.len() > mesh.standings.len() + MAX_REMEMBERED;
         self.processes.retain(|id, process| {
-            let is_needed = (process.age(now) < ABSENCE_REPORTED_FOR || process.was_awaited)
-                && process.had_last_copies
-                || (process.age(now) < DATA_LOST_AFTER || process.cut != Cut::None) && !is_full;
-            is_needed || process.record.is_loss_open() || mesh.state_of(*id).standing().is_current()
+            let age = process.age(now);
+            let is_reported =
+                process.had_last_copies && (age < ABSENCE_REPORTED_FOR || process.was_awaited);
+            let may_matter = age < DATA_LOST_AFTER || process.cut != Cut::None;
+
+            is_reported
+                || (may_matter && !is_full)
+                || process.record.is_loss_open()
+                || mesh.state_of(*id).standing().is_current()
         });
     }
 
@@ -439,44 +472,53 @@ impl Absences {
     }
 
     /// Whether the node of an absent process has joined again, with an intact disk.
-    fn has_successor(&self, one: &Record) -> bool {
+    fn has_successor(&self, record: &Record) -> bool {
         let joined = self.live().filter(|it| it.record.fate.has_joined);
         joined
             .map(|it| &it.record.statement)
             .chain([self.own.statement()])
-            .any(|it| it.name == one.name() && it.stored == Stored::Intact)
+            .any(|it| it.name == record.name() && it.stored == Stored::Intact)
     }
 
     /// Whether an absent process may have had data that no live node has: it had the only copy, or
     /// a partner with the second copy is absent, too.
-    fn had_last_copies(&self, one: &Record) -> bool {
-        !one.is_dispensable()
-            && (self.had_only_copy(one) || self.away().any(|it| one.is_partner_of(it)))
+    fn had_last_copies(&self, record: &Record) -> bool {
+        !record.is_dispensable()
+            && (self.had_only_copy(record) || self.away().any(|it| record.is_partner_of(it)))
     }
 
     /// Whether a process may have had data without a replica. That is also assumed if no node was
     /// in contact with it when it disappeared, because it may have continued alone.
-    fn had_only_copy(&self, one: &Record) -> bool {
-        let statement = &one.statement;
-        let fate = one.fate;
-        let earlier = self.roster.first_process(one.name());
-        statement.has_only_copy
-            || statement.is_merging && earlier.is_none_or(|it| it == one.process)
-            || fate.has_joined && !fate.is_witnessed
+    fn had_only_copy(&self, record: &Record) -> bool {
+        let statement = &record.statement;
+        let fate = record.fate;
+        let first = self.roster.first_process(record.name());
+        let is_first_process = first.is_none_or(|it| it == record.process);
+        let may_have_run_alone = fate.has_joined && !fate.is_witnessed;
+
+        statement.has_only_copy || (statement.is_merging && is_first_process) || may_have_run_alone
     }
 
-    /// Whether data of the absent process `one` is lost: its node has restarted without the data on
-    /// its disk, and there may be no other copy.
-    fn has_lost_copies(&self, one: &Record) -> bool {
+    /// Whether data of an absent process is lost: its node has restarted without the data on its
+    /// disk, and there may be no other copy.
+    fn has_lost_copies(&self, record: &Record) -> bool {
         // Assume that the lost data had replicas only if the restarted node's data folder says so.
         // No other node can tell whether the process acked data while it was alone.
         let is_replicated =
-            one.fate.successor == Some(Stored::Empty) && !one.statement.has_only_copy;
-        let mut partners = self.away().filter(|it| one.is_partner_of(it));
-        one.has_disk()
-            && one.is_emptied()
-            && !one.is_dispensable()
-            && (self.had_only_copy(one) && !is_replicated || partners.any(Record::is_emptied))
+            record.fate.successor == Some(Stored::Empty) && !record.statement.has_only_copy;
+        let mut partners = self.away().filter(|it| record.is_partner_of(it));
+        if !record.has_disk() || !record.is_emptied() || record.is_dispensable() {
+            return false;
+        }
+
+        let lost_only_copy = self.had_only_copy(record) && !is_replicated;
+        lost_only_copy || partners.any(Record::is_emptied)
+    }
+}
+
+impl Away {
+    fn new(noted_at: Time, age: Time) -> Self {
+        Self { noted_at, age }
     }
 }
 
@@ -504,7 +546,8 @@ impl Process {
 
     /// For how long the process has been away; zero while it is alive.
     fn age(&self, now: Time) -> Time {
-        self.away.map_or(Time::ZERO, |(at, age)| age + (now - at))
+        self.away
+            .map_or(Time::ZERO, |away| away.age + (now - away.noted_at))
     }
 
     fn share(&mut self, changes: &mut u64) {

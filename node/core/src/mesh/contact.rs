@@ -22,7 +22,7 @@ pub enum Side {
 enum Rested {
     Never,
     Until(Awake),
-    Still,
+    Ongoing,
 }
 
 impl Rested {
@@ -31,7 +31,7 @@ impl Rested {
         match self {
             Self::Never => heard_at,
             Self::Until(until) => heard_at.max(until),
-            Self::Still => now,
+            Self::Ongoing => now,
         }
     }
 }
@@ -106,17 +106,18 @@ impl Contact {
         self.both_rested() > heard && !self.state.is_lost()
     }
 
-    /// While one link is awake, the peer must answer its pings.
+    /// Until when both links rest. While either link is awake, the peer must answer its pings.
     fn both_rested(&self) -> Rested {
-        self.rested[0].min(self.rested[1])
+        let [dialed, accepted] = self.rested;
+        dialed.min(accepted)
     }
 
     pub(super) fn set_rest(&mut self, side: Side, until: Option<Awake>) {
-        self.rested[side as usize] = until.map_or(Rested::Still, Rested::Until);
+        self.rested[side as usize] = until.map_or(Rested::Ongoing, Rested::Until);
     }
 
     fn end_rest(&mut self, side: Side, now: Awake) {
-        if self.rested[side as usize] == Rested::Still {
+        if self.rested[side as usize] == Rested::Ongoing {
             self.set_rest(side, Some(now));
         }
     }
@@ -133,8 +134,10 @@ impl Contact {
 
     pub(super) fn handle(&mut self, event: LinkEvent, now: Awake) -> bool {
         match event {
-            LinkEvent::Up | LinkEvent::Heard => self.carried_at[0] = now,
-            LinkEvent::Accepted | LinkEvent::Received => self.carried_at[1] = now,
+            LinkEvent::Up | LinkEvent::Heard => self.carried_at[Side::Dialed as usize] = now,
+            LinkEvent::Accepted | LinkEvent::Received => {
+                self.carried_at[Side::Accepted as usize] = now
+            }
             LinkEvent::Down | LinkEvent::Refused | LinkEvent::Closed => {}
         }
         match event {
@@ -146,7 +149,9 @@ impl Contact {
             LinkEvent::Heard => contact.heard_at = Some(now),
             LinkEvent::Received => {
                 contact.heard_at = Some(now);
-                if now >= std::mem::replace(&mut contact.received_at, now) + LINK_STALLED_AFTER {
+                let was_stalled = now >= contact.received_at + LINK_STALLED_AFTER;
+                contact.received_at = now;
+                if was_stalled {
                     contact.barrier.raise(Some(Gap::Stall));
                 }
             }
@@ -186,6 +191,8 @@ impl Contact {
         } else if self.state.standing() == Standing::Alive && before.standing() != Standing::Alive {
             self.barrier.raise(None);
         }
-        self.barrier != barrier || self.state != before && self.state.answers() != before.answers()
+        let has_visible_change =
+            self.state != before && self.state.visible_state() != before.visible_state();
+        self.barrier != barrier || has_visible_change
     }
 }

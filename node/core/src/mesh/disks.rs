@@ -20,7 +20,8 @@ impl Mesh {
     /// Notes whether the disk of `peer` is nearly full.
     pub(crate) fn handle_disk_short(&mut self, peer: Instance, is_short: bool) {
         if let Some(contact) = self.contacts.get_mut(&peer) {
-            self.is_changed |= std::mem::replace(&mut contact.is_disk_short, is_short) != is_short;
+            self.is_changed |= contact.is_disk_short != is_short;
+            contact.is_disk_short = is_short;
         }
     }
 
@@ -34,7 +35,8 @@ impl Mesh {
     }
 
     pub(crate) fn handle_disk_loss(&mut self, is_lost: bool) {
-        self.is_changed |= std::mem::replace(&mut self.is_disk_lost, is_lost) != is_lost;
+        self.is_changed |= self.is_disk_lost != is_lost;
+        self.is_disk_lost = is_lost;
     }
 
     /// Whether this node has a disk, and that disk has lost none of the data that was synced to it.
@@ -105,7 +107,8 @@ impl Mesh {
     /// The ack makes `from` erase its copy. That is unsafe if `from` remains in the mesh, and is
     /// about to become the replica.
     pub(crate) fn may_ack_alone(&self, from: Instance) -> bool {
-        self.sites.is_leaving(from) || !self.has_disk(from) && !self.needs_replica
+        let needs_second_copy = self.has_disk(from) || self.needs_replica;
+        self.sites.is_leaving(from) || !needs_second_copy
     }
 
     /// Whether this node drains and leaves its data on its disk, because no other node can take

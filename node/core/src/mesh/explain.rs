@@ -40,15 +40,15 @@ impl Mesh {
     /// The name of a node, followed by all that is known to be wrong with it.
     pub(crate) fn describe(&self, node: Instance) -> String {
         let name = self.name_of(node);
-        let troubles = self.troubles_of(node);
-        if troubles.is_empty() {
+        let faults = self.faults_of(node);
+        if faults.is_empty() {
             name
         } else {
-            format!("{name} ({})", troubles.join(", "))
+            format!("{name} ({})", faults.join(", "))
         }
     }
 
-    fn troubles_of(&self, node: Instance) -> Vec<&'static str> {
+    fn faults_of(&self, node: Instance) -> Vec<&'static str> {
         if node == self.me {
             return Vec::new();
         }
@@ -74,8 +74,8 @@ impl Mesh {
             (self.is_peer_draining(node), "handing off its data"),
         ];
         all.into_iter()
-            .filter(|(is_so, _)| *is_so)
-            .map(|(_, trouble)| trouble)
+            .filter(|(applies, _)| *applies)
+            .map(|(_, fault)| fault)
             .collect()
     }
 

@@ -40,9 +40,10 @@ impl Mesh {
         let Some(contact) = self.contacts.get_mut(&peer) else {
             return;
         };
-        if std::mem::replace(&mut contact.is_restoring, is_restoring) == is_restoring {
+        if contact.is_restoring == is_restoring {
             return;
         }
+        contact.is_restoring = is_restoring;
         if !is_restoring && !self.news.is_current {
             contact.barrier.raise(None);
             self.is_changed = true;
@@ -73,14 +74,14 @@ impl Mesh {
         self.is_changed |= awaits != was_awaiting;
     }
 
-    /// Whether it is worth waiting for `node`, which is this node or a peer. One that hangs or
-    /// keeps failing must not hold up the others.
+    /// Whether it is worth waiting for `node`, which is this node or a peer. A node that hangs or
+    /// keeps failing must not delay the others.
     pub(crate) fn answers(&self, node: Instance) -> bool {
         let is_lost = node != self.me && self.state_of(node).is_lost();
         self.is_reachable(node) && !is_lost && !self.is_flapping(node)
     }
 
-    /// Whether a command waits for `node`. One whose disk fails could never store it.
+    /// Whether a command waits for `node`. A node with a failing disk could never store it.
     pub fn is_fit_witness(&self, node: Instance) -> bool {
         let standby = if node == self.me {
             self.own_standby()
@@ -104,6 +105,7 @@ impl Mesh {
         };
         self.contacts
             .iter()
-            .filter_map(move |(peer, contact)| has_news(*peer, contact).then_some(*peer))
+            .filter(move |(peer, contact)| has_news(**peer, contact))
+            .map(|(peer, _)| *peer)
     }
 }

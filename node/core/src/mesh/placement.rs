@@ -158,8 +158,12 @@ impl Sites {
             if standby.is_none() {
                 sites.greatest = sites.greatest.max(distance);
             }
-            sites.standby.extend(standby.map(|it| (node, it)));
-            sites.leaving.extend(member.leaving.then_some(node));
+            if let Some(reason) = standby {
+                sites.standby.insert(node, reason);
+            }
+            if member.leaving {
+                sites.leaving.insert(node);
+            }
             sites.peers.insert(node, distance);
         }
 

@@ -18,7 +18,7 @@ pub(super) struct Recovery {
     /// This node is or just was cut off from all live peers: each peer is silent, or has not yet
     /// answered the barrier that follows a cut or a pause.
     was_isolated: bool,
-    has_dissent: bool,
+    awaits_agreement: bool,
     /// This node is catching up only because peers suspected it of being dead, not after a pause or
     /// a cut. All peers have answered its barrier and agreed, except peers that are flapping.
     awaits_only_flapping: bool,
@@ -33,6 +33,14 @@ pub(super) struct Recovery {
     /// When the number of members that are cut off from this node, or whose messages may be old,
     /// last rose.
     widened_at: Time,
+}
+
+/// Why this node must catch up with all its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AwayCause {
+    Pause,
+    /// Peers have suspected this node of being dead.
+    Suspicion,
 }
 
 /// This node's wait to catch up after it was paused, suspected of being dead, or cut off. Other
@@ -59,7 +67,9 @@ impl Mesh {
     }
 
     pub(super) fn has_agreed(&self, node: Instance) -> bool {
-        (self.contacts.get(&node)).is_none_or(|it| it.barrier.is_agreed())
+        self.contacts
+            .get(&node)
+            .is_none_or(|it| it.barrier.is_agreed())
     }
 
     /// Whether the peer `node` is silent, counts as dead, or sends messages that may be old. Other
@@ -71,7 +81,7 @@ impl Mesh {
     /// Whether all live peers have confirmed that they have the same ring as this node, and have
     /// sent it the copies that it should store.
     pub fn is_agreed(&self) -> bool {
-        !self.recovery.has_dissent
+        !self.recovery.awaits_agreement
     }
 
     /// Whether this node has yet to catch up with its peers after it was paused, suspected of being
@@ -111,8 +121,8 @@ impl Mesh {
     pub fn due_barriers(&self) -> impl Iterator<Item = Instance> {
         self.contacts
             .iter()
-            .filter(|it| it.1.barrier.is_due())
-            .map(|it| *it.0)
+            .filter(|(_, contact)| contact.barrier.is_due())
+            .map(|(peer, _)| *peer)
     }
 
     /// If a barrier must be sent to `peer`, counts it as sent, and returns the id that the peer's
@@ -151,10 +161,11 @@ impl Mesh {
     pub(super) fn note_ring(&mut self, ring: &Ring) {
         let old = &self.ring;
         let new = BTreeSet::from_iter(ring.members());
-        let gains = old.members().any(|it| !new.contains(&it))
-            || new.contains(&self.me) && old.members().all(|it| it != self.me);
+        let has_member_left = old.members().any(|it| !new.contains(&it));
+        let enters_ring = new.contains(&self.me) && old.members().all(|it| it != self.me);
+        let may_gain_partitions = has_member_left || enters_ring;
         let barriers = self.contacts.values_mut().map(|it| &mut it.barrier);
-        for barrier in barriers.filter(|it| gains || !it.is_agreed()) {
+        for barrier in barriers.filter(|it| may_gain_partitions || !it.is_agreed()) {
             barrier.raise(None);
         }
         self.is_changed = true;
@@ -163,7 +174,8 @@ impl Mesh {
     /// Starts to catch up by scheduling a barrier to every peer, because this node was paused or
     /// suspected of being dead. If only this node's outgoing packets were lost, the suspicion is
     /// its only sign that other nodes may have taken over its partitions.
-    pub(super) fn note_away(&mut self, is_pause: bool, now: Time) {
+    pub(super) fn note_away(&mut self, cause: AwayCause, now: Time) {
+        let is_pause = cause == AwayCause::Pause;
         let now = self.awake_time(now);
         for contact in self.contacts.values_mut() {
             contact.barrier.raise(is_pause.then_some(Gap::Pause));
@@ -190,26 +202,27 @@ impl Mesh {
         let all = |is: fn(&Contact) -> bool| watched().next().is_some() && watched().all(is);
         let is_isolated = all(|it| it.state().is_lost());
         let was_isolated = all(|it| it.state().is_lost() || it.barrier.gap() >= Some(Gap::Cut));
-        let has_dissent = live().any(|it| !it.barrier.is_agreed());
-        let mut away = before.away.filter(|it| has_dissent && awake < it.until);
-        if is_isolated
-            || before.is_isolated && has_dissent
-            || (was_isolated && !before.was_isolated)
-        {
-            let until = awake + AGREEMENT_TIMEOUT;
-            let is_pause = away.is_some_and(|it| it.is_pause);
-            // This node is or just was cut off from all peers, so restart the wait for their
-            // barrier answers. Do not extend a wait after a pause, which must end even if no peer
-            // answers.
-            away = Some(away.filter(|_| is_pause).unwrap_or(Away {
-                until,
-                is_pause,
+        let awaits_agreement = live().any(|it| !it.barrier.is_agreed());
+        let mut away = before
+            .away
+            .filter(|it| awaits_agreement && awake < it.until);
+        let has_reconnected = before.is_isolated && awaits_agreement;
+        let has_noticed_cut = was_isolated && !before.was_isolated;
+        let follows_pause = away.is_some_and(|it| it.is_pause);
+
+        // If this node is or just was cut off from all peers, restart the wait for their barrier
+        // answers. Do not extend a wait after a pause, which must end even if no peer answers.
+        if (is_isolated || has_reconnected || has_noticed_cut) && !follows_pause {
+            away = Some(Away {
+                until: awake + AGREEMENT_TIMEOUT,
+                is_pause: false,
                 is_only_suspicion: false,
-            }));
+            });
         }
 
         let gaps = self.current().filter(|it| self.has_gap_to(*it)).count();
-        let is_apart = gaps > 0 || has_dissent && (before.is_apart || away.is_some());
+        let is_recovering = awaits_agreement && (before.is_apart || away.is_some());
+        let is_apart = gaps > 0 || is_recovering;
         let changed_at = if is_apart == before.is_apart {
             before.changed_at
         } else {
@@ -219,7 +232,7 @@ impl Mesh {
             away,
             is_isolated,
             was_isolated,
-            has_dissent,
+            awaits_agreement,
             awaits_only_flapping: away.is_some_and(|it| it.is_only_suspicion)
                 && self.have_steady_peers_agreed(),
             is_apart,
@@ -231,7 +244,7 @@ impl Mesh {
                 before.widened_at
             },
         };
-        self.is_changed |= self.recovery.answers() != before.answers();
+        self.is_changed |= self.recovery.visible_state() != before.visible_state();
         self.review_news(now);
     }
 
@@ -253,8 +266,11 @@ impl Mesh {
     /// that is reported dead and that this node has never met counts, too, because it may only be
     /// cut off.
     fn has_gap_to(&self, node: Instance) -> bool {
-        let contact = self.contacts.get(&node);
-        contact.is_none_or(|it| it.state().is_cut_off() || self.is_live(node) && it.is_apart())
+        let Some(contact) = self.contacts.get(&node) else {
+            return true;
+        };
+
+        contact.state().is_cut_off() || (self.is_live(node) && contact.is_apart())
     }
 }
 
@@ -268,12 +284,12 @@ impl Recovery {
         }
     }
 
-    fn answers(self) -> impl Eq {
+    fn visible_state(self) -> impl Eq {
         let is_pause = self.away.map(|it| it.is_pause);
         (
             is_pause,
             self.is_isolated,
-            self.has_dissent,
+            self.awaits_agreement,
             self.awaits_only_flapping,
             self.is_apart,
             self.widened_at,

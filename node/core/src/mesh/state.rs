@@ -89,15 +89,14 @@ impl PeerState {
     /// a restart has replaced its process. The result then keeps gossip's last report, which the
     /// session to that process still needs.
     pub(crate) fn after(self, former: Self) -> Self {
-        let last = former
-            .standing
-            .is_current()
-            .then_some(former.standing)
-            .or(former.replaced);
-        Self {
-            replaced: last.filter(|_| self.standing == Standing::Unknown),
-            ..self
-        }
+        let replaced = if self.standing != Standing::Unknown {
+            None
+        } else if former.standing.is_current() {
+            Some(former.standing)
+        } else {
+            former.replaced
+        };
+        Self { replaced, ..self }
     }
 
     pub(crate) fn is_replaced(self) -> bool {
@@ -186,7 +185,7 @@ impl PeerState {
 
     /// The properties of this peer that the patterns depend on. The patterns are notified when one
     /// of them changes. They omit the raw state of the links, so a quick reconnect changes few.
-    pub(super) fn answers(self) -> [bool; 6] {
+    pub(super) fn visible_state(self) -> [bool; 6] {
         [
             self.is_awaited(),
             self.is_lost(),

@@ -27,7 +27,7 @@ pub enum Urgency {
 
 /// Decides when the sender of a session asks for an ack.
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct AckRequests {
     is_due: bool,
     asked_at: Time,
     /// How many inputs of the core have produced messages for the peer since this node last asked
@@ -36,12 +36,15 @@ pub(super) struct Asking {
     sent_at: Time,
 }
 
-impl Asking {
+impl AckRequests {
     /// Notes that a message is sent to the peer, and schedules a request for an ack if one is due.
     /// With `is_awaited`, the request is due at once.
     pub(super) fn note_sent(&mut self, is_awaited: bool, now: Time) {
-        let is_next_input = std::mem::replace(&mut self.sent_at, now) != now;
-        self.inputs += u32::from(is_next_input || self.inputs == 0);
+        let is_next_input = self.sent_at != now;
+        self.sent_at = now;
+        if is_next_input || self.inputs == 0 {
+            self.inputs += 1;
+        }
         self.is_due |= is_awaited || self.inputs >= MOST_INPUTS || self.is_late(now);
     }
 
@@ -53,7 +56,12 @@ impl Asking {
     /// Schedules a request for an ack, if messages were sent since the last request. Returns `true`
     /// if it was not scheduled before, so that the caller must wake the link to send it.
     pub(super) fn hurry(&mut self) -> bool {
-        self.inputs > 0 && !std::mem::replace(&mut self.is_due, true)
+        if self.inputs == 0 || self.is_due {
+            return false;
+        }
+
+        self.is_due = true;
+        true
     }
 
     /// Schedules another request for an ack, because the last request or its ack may be lost.
@@ -74,13 +82,13 @@ impl Asking {
 
 /// The ack that the receiver of a session has yet to send.
 #[derive(Debug, Default)]
-pub(super) struct Owed {
+pub(super) struct PendingAck {
     /// How soon the ack must be sent. `None` if all received messages are acked.
     urgency: Option<Urgency>,
     acked_at: Time,
 }
 
-impl Owed {
+impl PendingAck {
     /// Notes that a received message needs an ack with at least this `urgency`. Returns whether the
     /// pending ack has become more urgent.
     pub(super) fn add(&mut self, urgency: Urgency, now: Time) -> bool {
@@ -102,10 +110,12 @@ impl Owed {
     /// Returns whether any received messages are unacked, and notes them as acked. If it returns
     /// `true`, the caller must send the ack now.
     pub(super) fn take(&mut self, now: Time) -> bool {
-        self.urgency
-            .take()
-            .inspect(|_| self.acked_at = now)
-            .is_some()
+        let is_pending = self.urgency.take().is_some();
+        if is_pending {
+            self.acked_at = now;
+        }
+
+        is_pending
     }
 
     /// Forgets the pending ack when the peer replaces its link. The peer asks for an ack again on
@@ -123,10 +133,10 @@ mod tests {
 
     /// How often a sender asks for an ack while it sends a thousand messages, `gap` apart.
     fn questions(gap: Time, is_awaited: bool) -> usize {
-        let mut asking = Asking::default();
+        let mut requests = AckRequests::default();
         let asks = |number: &u32| {
-            asking.note_sent(is_awaited, gap * *number);
-            asking.take(gap * *number)
+            requests.note_sent(is_awaited, gap * *number);
+            requests.take(gap * *number)
         };
         (1..=1000).filter(asks).count()
     }
@@ -141,10 +151,10 @@ mod tests {
 
     #[test]
     fn a_receiver_acks_unasked_if_its_last_ack_is_old() {
-        let mut owed = Owed::default();
-        assert!(!owed.add(Urgency::Never, UNASKED_ACK_EVERY / 2));
-        assert!(owed.add(Urgency::Never, UNASKED_ACK_EVERY));
-        assert!(owed.take(UNASKED_ACK_EVERY) && !owed.take(UNASKED_ACK_EVERY));
-        assert!(!owed.add(Urgency::Never, UNASKED_ACK_EVERY));
+        let mut pending = PendingAck::default();
+        assert!(!pending.add(Urgency::Never, UNASKED_ACK_EVERY / 2));
+        assert!(pending.add(Urgency::Never, UNASKED_ACK_EVERY));
+        assert!(pending.take(UNASKED_ACK_EVERY) && !pending.take(UNASKED_ACK_EVERY));
+        assert!(!pending.add(Urgency::Never, UNASKED_ACK_EVERY));
     }
 }

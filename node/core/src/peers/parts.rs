@@ -48,9 +48,9 @@ pub(crate) fn cut(message: &Message) -> VecDeque<Part> {
 
 /// Reassembles a message from its parts.
 #[derive(Debug, Default)]
-pub(crate) struct Joined(BytesMut);
+pub(crate) struct Reassembly(BytesMut);
 
-impl Joined {
+impl Reassembly {
     /// Collects the parts of a large message, and returns that message when its last part arrives.
     /// A `message` that is not a part is returned unchanged.
     pub(crate) fn whole(
@@ -66,7 +66,8 @@ impl Joined {
 
     /// Adds the next part. Returns the message if it is complete.
     fn add(&mut self, part: &Part, pool: &mut Pool) -> Result<Option<Message>, BadMessage> {
-        if let Some(start) = part.body.first().filter(|_| self.0.is_empty())
+        if self.0.is_empty()
+            && let Some(start) = part.body.first()
             && let Ok(Item::Incomplete { need }) = item_at(start, 0, LIMITS)
             && let Some((buffer, _)) = pool.take(need)
         {
@@ -122,11 +123,11 @@ mod tests {
             );
             let mut parts = cut(&message);
             assert_eq!(parts.len(), length / PART_BYTES + 1);
-            let (last, mut joined) = (parts.pop_back().unwrap(), Joined::default());
+            let (last, mut reassembly) = (parts.pop_back().unwrap(), Reassembly::default());
             for part in parts {
-                assert_eq!(joined.add(&received(part), pool), Ok(None));
+                assert_eq!(reassembly.add(&received(part), pool), Ok(None));
             }
-            assert_eq!(joined.add(&received(last), pool), Ok(Some(message)));
+            assert_eq!(reassembly.add(&received(last), pool), Ok(Some(message)));
         }
         assert!(pool.bytes() > 3 * PART_BYTES);
     }
@@ -142,8 +143,11 @@ mod tests {
             last,
             body: vec![Bytes::from(vec![byte; 9])],
         };
-        let (mut joined, pool) = (Joined::default(), &mut Pool::default());
-        assert_eq!(joined.add(&part(false, 0), pool), Ok(None));
-        assert_eq!(joined.add(&part(true, 255), pool), Err(BadMessage::Records));
+        let (mut reassembly, pool) = (Reassembly::default(), &mut Pool::default());
+        assert_eq!(reassembly.add(&part(false, 0), pool), Ok(None));
+        assert_eq!(
+            reassembly.add(&part(true, 255), pool),
+            Err(BadMessage::Records)
+        );
     }
 }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use zmesh_zmtp::pool::Pool;
 
 use super::Status;
-use super::acks::{Owed, Urgency};
+use super::acks::{PendingAck, Urgency};
 use super::liveness::Liveness;
-use super::parts::Joined;
+use super::parts::Reassembly;
 use super::session::Session;
 use super::timers::UNKNOWN_MEMBER_TIMEOUT;
 use crate::invariants::invariant;
@@ -40,14 +40,14 @@ pub(crate) struct Peer {
     /// Whether the session to the peer began only because gossip reported the peer alive again, and
     /// no link has come up since.
     is_revived: bool,
-    owed: Owed,
+    pending_ack: PendingAck,
     times_up: u64,
     given: Amount,
     liveness: Liveness,
     is_member: bool,
     session: Session,
     /// The parts that have arrived so far of a large message from the peer.
-    parts: Joined,
+    parts: Reassembly,
 }
 
 impl Peer {
@@ -60,13 +60,13 @@ impl Peer {
             has_left: false,
             was_unreachable: false,
             is_revived: false,
-            owed: Owed::default(),
+            pending_ack: PendingAck::default(),
             times_up: 0,
             given: Amount::default(),
             liveness: Liveness::new(now),
             is_member: false,
             session: Session::new(SessionEpoch::ZERO),
-            parts: Joined::default(),
+            parts: Reassembly::default(),
         }
     }
 
@@ -156,7 +156,7 @@ impl Peer {
     /// such a report counts only if the peer's address also refuses connections.
     pub(crate) fn has_certainly_ended(&self) -> bool {
         let may_run = self.was_unreachable || self.state.standing() == Standing::Alive;
-        self.has_left || self.state.is_closed() && !may_run
+        self.has_left || (self.state.is_closed() && !may_run)
     }
 
     /// Whether gossip has reported the dead peer as alive and then as dead again, while no link
@@ -197,7 +197,11 @@ impl Peer {
     /// peer's gossip record is unknown or a newer process has replaced the peer, because the
     /// greeting node would wait for it in vain.
     pub(super) fn listing(&self, now: Awake) -> Option<KnownMember> {
-        (!self.record.is_empty() && !self.state.is_replaced()).then(|| KnownMember {
+        if self.record.is_empty() || self.state.is_replaced() {
+            return None;
+        }
+
+        Some(KnownMember {
             instance: self.instance,
             record: self.record.to_vec(),
             silent_ms: self.liveness.silence(now).as_millis() as u32,
@@ -261,7 +265,11 @@ impl Peer {
     /// Takes the next message that must go to the peer before any new one. That is the opening
     /// message of a new link, a resend of an unacked message, or a request for an ack.
     pub(crate) fn take_resend(&mut self, now: Time) -> Option<Rc<Carried>> {
-        self.is_linked().then(|| self.session.take_resend(now))?
+        if !self.is_linked() {
+            return None;
+        }
+
+        self.session.take_resend(now)
     }
 
     /// Adds a message to the session, and returns it for the link to send now. With `is_awaited`,
@@ -273,8 +281,11 @@ impl Peer {
         is_awaited: bool,
         now: Time,
     ) -> Option<Rc<Carried>> {
-        self.is_linked()
-            .then(|| self.session.push(message, is_awaited, now))
+        if !self.is_linked() {
+            return None;
+        }
+
+        Some(self.session.push(message, is_awaited, now))
     }
 
     /// Schedules a request that the peer ack all sent messages. Returns whether the caller must
@@ -306,8 +317,8 @@ impl Peer {
 
     /// Discards the unacked messages of services, queues and last values, because other nodes take
     /// over the work of this peer. Published messages stay in the session.
-    pub(crate) fn forget_others(&mut self) {
-        self.session.forget_others();
+    pub(crate) fn discard_requests_and_copies(&mut self) {
+        self.session.discard_requests_and_copies();
     }
 
     pub(crate) fn unacked(&self) -> impl Iterator<Item = &Carried> {
@@ -332,20 +343,23 @@ impl Peer {
     /// Notes that this node must send the peer an ack. Returns `true` if the ack has become more
     /// urgent, so that the caller must notify the driver.
     pub(crate) fn schedule_ack(&mut self, urgency: Urgency, now: Time) -> bool {
-        self.state.is_accepted() && self.owed.add(urgency, now)
+        self.state.is_accepted() && self.pending_ack.add(urgency, now)
     }
 
     /// How soon this node must send the peer an ack; `None` if there is nothing to ack.
     pub(crate) fn owed_ack(&self) -> Option<Urgency> {
-        self.owed.urgency().filter(|_| self.state.is_accepted())
+        self.pending_ack
+            .urgency()
+            .filter(|_| self.state.is_accepted())
     }
 
-    pub(super) fn take_owed_ack(&mut self, now: Time) -> bool {
-        self.owed.take(now) && self.state.is_accepted()
+    pub(super) fn take_pending_ack(&mut self, now: Time) -> bool {
+        let was_pending = self.pending_ack.take(now);
+        was_pending && self.state.is_accepted()
     }
 
-    pub(super) fn drop_owed_ack(&mut self) {
-        self.owed.clear();
+    pub(super) fn drop_pending_ack(&mut self) {
+        self.pending_ack.clear();
     }
 
     /// Collects the parts of a large message from the peer, and returns that message when its last
@@ -363,6 +377,6 @@ impl Peer {
     }
 
     pub(super) fn drop_parts(&mut self) {
-        self.parts = Joined::default();
+        self.parts = Reassembly::default();
     }
 }

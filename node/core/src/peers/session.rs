@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::acks::Asking;
+use super::acks::AckRequests;
 use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::wire::pubsub::Message;
@@ -35,7 +35,7 @@ pub(super) struct Session {
     /// How many of the unacked messages were sent over the current link. `None` if this node must
     /// first tell the peer which sequence number comes next on that link.
     sent: Option<usize>,
-    asking: Asking,
+    ack_requests: AckRequests,
 }
 
 impl Session {
@@ -45,7 +45,7 @@ impl Session {
             first: SessionSeq::FIRST,
             unacked: VecDeque::new(),
             sent: None,
-            asking: Asking::default(),
+            ack_requests: AckRequests::default(),
         }
     }
 
@@ -62,7 +62,7 @@ impl Session {
     pub(super) fn link_up(&mut self) {
         self.sent = None;
         if !self.unacked.is_empty() {
-            self.asking.repeat();
+            self.ack_requests.repeat();
         }
     }
 
@@ -74,11 +74,11 @@ impl Session {
             self.sent = Some(0);
             return Some(self.begin_at(0));
         };
-        if let Some(again) = self.unacked.get(sent) {
+        if let Some(unacked) = self.unacked.get(sent) {
             self.sent = Some(sent + 1);
-            return Some(Rc::clone(&again.message));
+            return Some(Rc::clone(&unacked.message));
         }
-        if !self.asking.take(now) {
+        if !self.ack_requests.take(now) {
             return None;
         }
         self.unacked.back_mut()?.asked_at.get_or_insert(now);
@@ -106,21 +106,21 @@ impl Session {
             asked_at: None,
         });
         self.sent = Some(self.unacked.len());
-        self.asking.note_sent(is_awaited, now);
+        self.ack_requests.note_sent(is_awaited, now);
         message
     }
 
     /// Schedules a request that the peer ack all sent messages. Returns whether the caller must
     /// wake the link to send that request.
     pub(super) fn hurry(&mut self) -> bool {
-        !self.unacked.is_empty() && self.asking.hurry()
+        !self.unacked.is_empty() && self.ack_requests.hurry()
     }
 
     /// Schedules a request for an ack, unless this node has asked recently. So sent messages are
     /// acked even if no more follow. Returns whether the caller must wake the link to send the
     /// request.
     pub(super) fn hurry_if_late(&mut self, now: Time) -> bool {
-        self.asking.is_late(now) && self.hurry()
+        self.ack_requests.is_late(now) && self.hurry()
     }
 
     /// Removes the messages that the peer has acked, up to the sequence number `number`. Returns
@@ -149,7 +149,8 @@ impl Session {
             // Compute how long this node waited after sending this message before it asked for an
             // ack. If the peer has acked without being asked, count until the last of the acked
             // messages was sent.
-            let until = *asked_at.insert(unacked.asked_at.or(asked_at).unwrap_or(unacked.sent_at));
+            let until = unacked.asked_at.or(asked_at).unwrap_or(unacked.sent_at);
+            asked_at = Some(until);
             until.saturating_sub(unacked.sent_at)
         });
 
@@ -160,7 +161,7 @@ impl Session {
 
     /// Replaces the unacked messages of services, queues and last values by empty messages. So
     /// their content is not resent, and all other messages keep their sequence numbers.
-    pub(super) fn forget_others(&mut self) {
+    pub(super) fn discard_requests_and_copies(&mut self) {
         let nothing = Rc::new(Carried::PubSub(Message::Done {
             records: Vec::new(),
         }));
@@ -187,9 +188,10 @@ impl Session {
     /// that the buffers can be freed. Visits only the messages added since the last call.
     pub(super) fn compact(&mut self) {
         for unacked in self.unacked.iter_mut().rev() {
-            if std::mem::replace(&mut unacked.compacted, true) {
+            if unacked.compacted {
                 return;
             }
+            unacked.compacted = true;
             if let Some(Carried::PubSub(Message::Publish(batch, _) | Message::Deliver(batch, _))) =
                 Rc::get_mut(&mut unacked.message)
             {

@@ -95,17 +95,20 @@ impl Sessions {
         let &Carried::Session(sessions::Message::Ack { epoch, number }) = message else {
             return Err(BadMessage::Direction);
         };
-        Ok(self.find(from).map(|slot| {
-            let peer = self.get_mut(slot);
-            let now = mesh.awake_time(now);
-            let has_returned = peer.note_received(now);
-            let (first, put_off) = peer.take_acked(epoch, number, now);
-            Ack {
-                slot,
-                has_returned,
-                first,
-                put_off,
-            }
+        let Some(slot) = self.find(from) else {
+            return Ok(None);
+        };
+
+        let peer = self.get_mut(slot);
+        let now = mesh.awake_time(now);
+        let has_returned = peer.note_received(now);
+        let (first, put_off) = peer.take_acked(epoch, number, now);
+
+        Ok(Some(Ack {
+            slot,
+            has_returned,
+            first,
+            put_off,
         }))
     }
 
@@ -119,9 +122,9 @@ impl Sessions {
 
     /// Discards the unacked messages of services, queues and last values for a peer, because other
     /// nodes take over that peer's work. Published messages stay in the session.
-    pub(crate) fn forget_others(&mut self, peer: Instance) {
+    pub(crate) fn discard_requests_and_copies(&mut self, peer: Instance) {
         if let Some(peer) = self.by_instance_mut(peer) {
-            peer.forget_others();
+            peer.discard_requests_and_copies();
         }
     }
 
@@ -161,8 +164,12 @@ impl Sessions {
     /// Takes the ack for the messages received from a peer, or `None` if all are acked. The caller
     /// must send it over the link that the peer dialed.
     pub fn take_ack(&mut self, peer: Instance, now: Time) -> Option<sessions::Message> {
-        let is_owed = self.by_instance_mut(peer)?.take_owed_ack(now);
-        let (epoch, number) = is_owed.then(|| self.accepted_from(peer))?;
+        let was_pending = self.by_instance_mut(peer)?.take_pending_ack(now);
+        if !was_pending {
+            return None;
+        }
+
+        let (epoch, number) = self.accepted_from(peer);
         Some(sessions::Message::Ack { epoch, number })
     }
 }

@@ -29,18 +29,20 @@ impl Absences {
             };
         };
 
-        let one = &process.record;
-        let is_final = one.fate.is_accepted && !one.may_return();
+        let record = &process.record;
+        let is_final = record.fate.is_accepted && !record.may_return();
         let mut partners = self.live().map(|it| &it.record);
         if process.away.is_none() {
             Copies::Undecided
-        } else if self.had_last_copies(one) && !is_final || self.awaited.contains(one.name()) {
+        } else if (self.had_last_copies(record) && !is_final)
+            || self.awaited.contains(record.name())
+        {
             Copies::Missing
-        } else if one.fate.is_accepted {
+        } else if record.fate.is_accepted {
             Copies::Replaced
-        } else if self.may_be_split_from(mesh, one) {
+        } else if self.may_be_split_from(mesh, record) {
             Copies::Unknown
-        } else if partners.any(|it| it.statement.version > 0 && it.is_partner_of(one)) {
+        } else if partners.any(|it| it.statement.version > 0 && it.is_partner_of(record)) {
             Copies::Undecided
         } else {
             Copies::Replaced
@@ -50,10 +52,13 @@ impl Absences {
     /// Whether data of the member `name` may be missing, and no operator has accepted its loss.
     pub fn is_loss_open(&self, mesh: &Mesh, name: &str) -> bool {
         let is_open = |record: &Record| {
-            let counts =
+            if record.is_loss_open() {
+                return true;
+            }
+
+            let is_relevant =
                 record.may_return() || mesh.state_of(record.process).standing().is_current();
-            record.is_loss_open()
-                || !record.fate.is_accepted && counts && self.had_last_copies(record)
+            is_relevant && !record.fate.is_accepted && self.had_last_copies(record)
         };
         self.awaited.contains(name) || self.away().filter(|it| it.name() == name).any(is_open)
     }
@@ -67,14 +72,16 @@ impl Absences {
         names.extend(self.replaced.accept_loss());
         names.extend(self.accept_outdated());
 
-        for it in self.processes.values_mut() {
-            let record = &it.record;
-            names.extend(record.is_loss_open().then(|| record.name().into()));
-            if it.away.is_some() && !record.fate.is_covered() {
-                it.record.fate.is_accepted = true;
-                it.share(&mut self.changes);
+        for process in self.processes.values_mut() {
+            let record = &process.record;
+            if record.is_loss_open() {
+                names.insert(record.name().into());
             }
-            it.was_awaited &= !names.contains(it.record.name());
+            if process.away.is_some() && !record.fate.is_covered() {
+                process.record.fate.is_accepted = true;
+                process.share(&mut self.changes);
+            }
+            process.was_awaited &= !names.contains(process.record.name());
         }
 
         self.own.accept_loss();
@@ -91,19 +98,19 @@ impl Absences {
         self.replaced.forget(name);
         let is_forgotten = |it: &Record| it.fate.is_forgotten && it.fate.is_accepted;
         let away = self.processes.values_mut().filter(|it| it.away.is_some());
-        for it in away.filter(|it| it.record.name() == name && !is_forgotten(&it.record)) {
-            it.record.fate.is_accepted = true;
-            it.record.fate.is_forgotten = true;
-            it.share(&mut self.changes);
+        for process in away.filter(|it| it.record.name() == name && !is_forgotten(&it.record)) {
+            process.record.fate.is_accepted = true;
+            process.record.fate.is_forgotten = true;
+            process.share(&mut self.changes);
         }
     }
 
-    /// Whether the absent process `one` may be accepting writes behind a network partition. That is
+    /// Whether an absent process may be accepting writes behind a network partition. That is
     /// assumed if it has fallen silent together with another owner, or if this node has no peer
     /// left.
-    fn may_be_split_from(&self, mesh: &Mesh, one: &Record) -> bool {
+    fn may_be_split_from(&self, mesh: &Mesh, record: &Record) -> bool {
         let may_write = |it: &Record| !it.fate.has_ended && !it.statement.is_empty;
-        let mut others = self.away().filter(|it| one.went_with(it));
-        may_write(one) && (mesh.live.is_empty() || others.any(may_write))
+        let mut others = self.away().filter(|it| record.disappeared_with(it));
+        may_write(record) && (mesh.live.is_empty() || others.any(may_write))
     }
 }

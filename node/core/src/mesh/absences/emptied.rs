@@ -39,9 +39,9 @@ pub enum OwnLoss {
 /// node has given them new epochs. So the peers tell it of that loss.
 #[derive(Debug, Default)]
 pub(super) struct Succession {
-    /// The live processes that this node has found without the data of a silent predecessor.
+    /// The live processes that lack the data of a predecessor which had fallen silent.
     peers: BTreeSet<Instance>,
-    /// A peer has found this process so.
+    /// A peer has reported that this process lacks the data of such a predecessor.
     follows_loss: bool,
     /// When this process began. Its predecessor has acked nothing since.
     started_at: Option<Time>,
@@ -124,12 +124,10 @@ impl Absences {
 
         self.follow_successions(mesh, &newly_lost, now);
         self.follow_restart(mesh, now);
-        for it in self
-            .processes
-            .values()
-            .filter(|it| it.away.is_some() && self.is_lost_in_memory(&it.record))
-        {
-            mesh.note_loss(it.age(now), now);
+        for process in self.processes.values() {
+            if process.away.is_some() && self.is_lost_in_memory(&process.record) {
+                mesh.note_loss(process.age(now), now);
+            }
         }
     }
 
@@ -162,18 +160,19 @@ impl Absences {
         };
 
         let is_lost = |process: &&Process| {
-            let one = &process.record;
-            let is_only_remembered = !process.is_listed && one.statement.version == 0;
+            let record = &process.record;
+            let is_only_remembered = !process.is_listed && record.statement.version == 0;
             is_only_remembered
-                && one.fate.has_joined
-                && !one.has_disk()
-                && one.fate.successor.is_some_and(|it| it != Stored::Intact)
-                && is_owner(one.name())
+                && record.fate.has_joined
+                && !record.has_disk()
+                && record.fate.successor.is_some_and(|it| it != Stored::Intact)
+                && is_owner(record.name())
         };
 
         let lost = self.processes.values().filter(is_lost);
         let names: BTreeSet<_> = lost.clone().map(|it| it.record.name()).collect();
-        if names.len() > usize::from(mesh.needs_replica())
+        let min_copies = if mesh.needs_replica() { 2 } else { 1 };
+        if names.len() >= min_copies
             && let Some(age) = lost.map(|it| it.age(now)).min()
         {
             mesh.note_loss(age, now);
@@ -181,20 +180,20 @@ impl Absences {
     }
 
     fn cut_of(&self, mesh: &Mesh, process: &Process, now: Time) -> Cut {
-        let one = &process.record;
+        let record = &process.record;
         let state = mesh.state_of(process.record.process);
-        let may_ack = one.fate.has_joined && !one.statement.is_drained;
+        let may_ack = record.fate.has_joined && !record.statement.is_drained;
         // Once the process is back in contact, stop assuming that it has acked data during the cut.
         // It then states itself whether it has data without a replica.
-        let is_back = || process.away.is_none() && !mesh.is_apart_from(one.process);
+        let is_back = || process.away.is_none() && !mesh.is_apart_from(record.process);
         let is_silent = state.is_cut_off() && state.standing() != Standing::Unreachable;
         match process.cut {
-            _ if !may_ack || one.fate.is_accepted => Cut::None,
-            Cut::None if is_silent && !one.fate.has_ended && !mesh.needs_replica() => Cut::Open,
+            _ if !may_ack || record.fate.is_accepted => Cut::None,
+            Cut::None if is_silent && !record.fate.has_ended && !mesh.needs_replica() => Cut::Open,
             Cut::None => Cut::None,
             _ if is_back() => Cut::None,
-            Cut::Open if process.away.is_some() => match self.found_after(one) {
-                _ if !one.has_disk() && one.fate.has_ended => Cut::Lost(now),
+            Cut::Open if process.away.is_some() => match self.successor_disk_state(record) {
+                _ if !record.has_disk() && record.fate.has_ended => Cut::Lost(now),
                 Some(Stored::Intact | Stored::Empty) => Cut::None,
                 Some(_) => Cut::Lost(now),
                 None => Cut::Open,
@@ -204,25 +203,25 @@ impl Absences {
         }
     }
 
-    /// The state in which the node of the absent process `one` has found its disk after restarting.
-    /// After a long absence, `one` lacks that state, so it is taken from the statement of the
-    /// node's new process.
-    fn found_after(&self, one: &Record) -> Option<Stored> {
+    /// The state in which the node of an absent process has found its disk after restarting. After
+    /// a long absence, `record` lacks that state, so it is taken from the statement of the node's
+    /// new process.
+    fn successor_disk_state(&self, record: &Record) -> Option<Stored> {
         let mut live = self.live().map(|it| &it.record.statement);
-        let next = live.find(|it| it.version > 0 && it.name == one.name());
-        one.fate.successor.or(next.map(|it| it.stored))
+        let next = live.find(|it| it.version > 0 && it.name == record.name());
+        record.fate.successor.or(next.map(|it| it.stored))
     }
 
-    fn is_lost_in_memory(&self, one: &Record) -> bool {
+    fn is_lost_in_memory(&self, record: &Record) -> bool {
         let is_emptied = |it: &Record| it.is_emptied() && it.statement.version > 0;
         let mut partners = self
             .away()
-            .filter(|it| is_emptied(it) && one.is_partner_of(it));
-        is_emptied(one)
-            && !one.has_disk()
-            && !one.fate.is_accepted
-            && !one.statement.is_drained
-            && (self.had_only_copy(one) || partners.next().is_some())
-            && !(one.fate.is_witnessed && self.away().all(Record::is_unused))
+            .filter(|it| is_emptied(it) && record.is_partner_of(it));
+        is_emptied(record)
+            && !record.has_disk()
+            && !record.fate.is_accepted
+            && !record.statement.is_drained
+            && (self.had_only_copy(record) || partners.next().is_some())
+            && !(record.fate.is_witnessed && self.away().all(Record::is_unused))
     }
 }

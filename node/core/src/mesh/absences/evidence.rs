@@ -46,7 +46,7 @@ pub struct Attestation {
 
 impl Evidence {
     pub(super) fn is_retired(&self, process: Instance) -> bool {
-        self.retired.iter().any(|it| it.1 == process.0)
+        self.retired.iter().any(|(_, id)| *id == process.0)
     }
 }
 
@@ -75,7 +75,7 @@ impl Absences {
             .evidence
             .retired
             .iter()
-            .filter(|it| name.is_empty() || it.0 == name);
+            .filter(|(member, _)| name.is_empty() || member == name);
         let mut lineage = self.evidence.lineage.clone();
         lineage.retain(|it| name.is_empty() || it == name);
 
@@ -88,7 +88,7 @@ impl Absences {
         (self.own.statement().version > 0).then(|| Attestation {
             lineage,
             vouches,
-            retired: retired.map(|it| Instance(it.1)).collect(),
+            retired: retired.map(|(_, id)| Instance(*id)).collect(),
             ..self.own.attested.clone()
         })
     }

@@ -14,8 +14,8 @@ use crate::mesh::{Instance, Time};
 /// often while a peer is down, the peer recognizes none of them, and considers the folder outdated.
 const MAX_PROCESSES: usize = 8;
 
-/// Stands for the process that was last met of a member whose folder is reported as outdated. So
-/// the disk remembers the report, in a form that earlier releases can read.
+/// Replaces a member's process id in `Lineage::met` once its folder is reported as outdated. So the
+/// disk remembers the report, in a form that earlier releases can read.
 const OUTDATED: u64 = 0;
 
 /// The processes that have used a data folder, and the processes of other members that they met.
@@ -35,22 +35,22 @@ impl Lineage {
         self.own.truncate(MAX_PROCESSES);
     }
 
-    pub(super) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
-        self.met.retain(|name, _| keeps(name));
+    pub(super) fn retain(&mut self, is_retained: impl Fn(&str) -> bool) {
+        self.met.retain(|name, _| is_retained(name));
     }
 
     /// Like [`Lineage::retain`], but a folder stays reported as outdated while its node is away.
-    pub(super) fn forget_others(&mut self, keeps: impl Fn(&str) -> bool) {
+    pub(super) fn retain_with_outdated(&mut self, is_retained: impl Fn(&str) -> bool) {
         self.met
-            .retain(|name, process| *process == OUTDATED || keeps(name));
+            .retain(|name, process| *process == OUTDATED || is_retained(name));
     }
 
     /// The members whose folders are reported as outdated, until an operator accepts the loss.
     pub(super) fn outdated(&self) -> impl Iterator<Item = &String> {
         self.met
             .iter()
-            .filter(|it| *it.1 == OUTDATED)
-            .map(|it| it.0)
+            .filter(|(_, process)| **process == OUTDATED)
+            .map(|(name, _)| name)
     }
 
     fn is_outdated(&self, name: &str) -> bool {
@@ -78,30 +78,29 @@ impl Absences {
         };
 
         let statement = &process.record.statement;
-        let ours = &mut self.evidence.lineage;
-        let theirs = &attestation.lineage;
-        let is_theirs_outdated =
-            statement.stored == Stored::Intact && ours.outdates(&statement.name, theirs);
+        let local = &mut self.evidence.lineage;
+        let remote = &attestation.lineage;
+        let is_remote_outdated =
+            statement.stored == Stored::Intact && local.outdates(&statement.name, remote);
         // A folder also forgets the runs that came long before, while this node was down.
         let has_seen_run = |it: &u64| self.informants.contains(&Instance(*it));
-        let is_sure = theirs.own.len() < MAX_PROCESSES
-            || ours.met.get(&statement.name).is_some_and(has_seen_run);
-        if is_theirs_outdated && is_sure && !ours.is_outdated(&statement.name) {
-            let others = ours.outdated().count();
+        let is_sure = remote.own.len() < MAX_PROCESSES
+            || local.met.get(&statement.name).is_some_and(has_seen_run);
+        if is_remote_outdated && is_sure && !local.is_outdated(&statement.name) {
+            let others = local.outdated().count();
             for name in self.replaced.note_outdated(&statement.name, others, now) {
-                ours.met.insert(name, OUTDATED);
+                local.met.insert(name, OUTDATED);
             }
         }
 
-        let is_outdated = is_theirs_outdated
-            || self.own.stored() == Stored::Intact
-                && theirs.outdates(&self.own.statement().name, ours);
+        let is_local_outdated = self.own.stored() == Stored::Intact
+            && remote.outdates(&self.own.statement().name, local);
         // A process that still waits for its mesh has written nothing, not even its own id.
         let has_begun = attestation.has_recalled || statement.stored == Stored::NoDisk;
-        if self.own.stored() != Stored::NoDisk && has_begun && !ours.is_outdated(&statement.name) {
-            ours.met.insert(statement.name.clone(), peer.0);
+        if self.own.stored() != Stored::NoDisk && has_begun && !local.is_outdated(&statement.name) {
+            local.met.insert(statement.name.clone(), peer.0);
         }
-        if is_outdated {
+        if is_remote_outdated || is_local_outdated {
             self.evidence.vouched.clear();
         }
     }

@@ -32,28 +32,31 @@ impl Absences {
     }
 
     /// Notes the live peers that have told this node their groups.
-    pub(crate) fn note_met(&mut self, has_told: impl Fn(Instance) -> bool) {
+    pub(crate) fn note_met(&mut self, has_sent_groups: impl Fn(Instance) -> bool) {
         let met = self
             .processes
             .iter()
-            .filter(|(id, it)| it.away.is_none() && it.is_listed && has_told(**id));
+            .filter(|(id, it)| it.away.is_none() && it.is_listed && has_sent_groups(**id));
         let room = MAX_REMEMBERED.saturating_sub(self.met.len());
         let names = met.map(|(_, it)| it.record.name().to_owned());
         self.met.extend(names.take(room));
     }
 
-    /// Leaves out the peers that may have run without this node, and that it has not met yet.
+    /// The peers that this node has met or has seen start. Any other peer may have run without
+    /// this node.
     pub(crate) fn acquaintances(&self) -> BTreeMap<Instance, Acquaintance> {
-        let of = |process: &Process| {
+        let acquaintance = |process: &Process| {
             if self.met.contains(process.record.name()) {
                 Some(Acquaintance::Met)
+            } else if process.is_listed && !process.was_running {
+                Some(Acquaintance::Starting)
             } else {
-                (process.is_listed && !process.was_running).then_some(Acquaintance::Starting)
+                None
             }
         };
         self.processes
             .iter()
-            .filter_map(|(id, it)| Some((*id, of(it)?)))
+            .filter_map(|(id, it)| Some((*id, acquaintance(it)?)))
             .collect()
     }
 

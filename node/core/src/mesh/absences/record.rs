@@ -77,24 +77,25 @@ impl Record {
     /// Whether two processes disappeared at about the same time: neither has stated that it has
     /// made new replicas of the data that it shared with the other. False for two processes of the
     /// same node, because together they have only one copy.
-    pub(super) fn went_with(&self, other: &Self) -> bool {
-        let depends = |one: &Self, on: &Self| {
-            one.fate.has_joined
-                && !one.statement.is_drained
-                && !one.statement.released.contains(&on.process)
+    pub(super) fn disappeared_with(&self, other: &Self) -> bool {
+        let depends_on = |record: &Self, partner: &Self| {
+            record.fate.has_joined
+                && !record.statement.is_drained
+                && !record.statement.released.contains(&partner.process)
         };
-        depends(self, other) && depends(other, self) && self.name() != other.name()
+        depends_on(self, other) && depends_on(other, self) && self.name() != other.name()
     }
 
     /// Whether these two processes may together have both copies of some data.
     pub(super) fn is_partner_of(&self, other: &Self) -> bool {
-        self.went_with(other) && self.statement.is_in_reach(&other.statement)
+        self.disappeared_with(other) && self.statement.is_in_reach(&other.statement)
     }
 
     /// Whether data of this absent process may still come back: the process may only be cut off, or
     /// it has left a disk that is not merged into the mesh yet.
     pub(super) fn may_return(&self) -> bool {
-        !self.fate.has_ended || !self.is_emptied() && !self.fate.is_merged
+        let has_unmerged_disk = !self.is_emptied() && !self.fate.is_merged;
+        !self.fate.has_ended || has_unmerged_disk
     }
 
     /// Whether the process has ended and left no data behind: it had no disk, or its node has
@@ -109,7 +110,7 @@ impl Record {
     /// evidently run since. They stay only if its node is known to have restarted.
     pub(super) fn merge(&mut self, other: &Self) {
         let version = self.statement.version.max(other.statement.version);
-        let [own, theirs] = [&*self, other].map(|side| match side.fate {
+        let [own, remote] = [&*self, other].map(|side| match side.fate {
             fate if side.statement.version == version => fate,
             fate if fate.successor.is_none() => fate.reset(),
             fate => Fate {
@@ -120,7 +121,7 @@ impl Record {
         if other.statement.version > self.statement.version || self.name().is_empty() {
             self.statement = other.statement.clone();
         }
-        self.fate = own.union(theirs);
+        self.fate = own.union(remote);
     }
 }
 
@@ -133,7 +134,12 @@ impl Fate {
     /// Notes that other disks have all acked data of the process, unless an operator has accepted
     /// the loss of that data. Returns whether this call has changed anything.
     pub(super) fn cover(&mut self) -> bool {
-        !self.is_accepted && !std::mem::replace(&mut self.is_forgotten, true)
+        if self.is_accepted || self.is_forgotten {
+            return false;
+        }
+
+        self.is_forgotten = true;
+        true
     }
 
     /// Clears all facts except `has_joined`, for a process that seemed gone but is still running.
@@ -151,7 +157,7 @@ impl Fate {
         let successor = match (self.successor, other.successor) {
             (None | Some(Stored::NoDisk), Some(found))
             | (Some(found), None | Some(Stored::NoDisk)) => Some(found),
-            (own, theirs) => own.max(theirs),
+            (own, remote) => own.max(remote),
         };
         Self {
             has_joined: self.has_joined || other.has_joined,

@@ -18,7 +18,7 @@ pub(super) struct Replaced {
     unseen: BTreeMap<String, BTreeSet<Instance>>,
     /// The warnings about processes that have started with a new data folder: the node's name, and
     /// when the warning expires. `None` once it has expired, or an operator has accepted the loss.
-    named: BTreeMap<Instance, Option<(String, Time)>>,
+    warnings: BTreeMap<Instance, Option<(String, Time)>>,
     /// The only member whose folder has lately missed a run of its node, and when that stops
     /// counting. The other members have its data by then.
     outdated: Option<(String, Time)>,
@@ -44,7 +44,10 @@ impl Replaced {
 
     pub(super) fn accept_loss(&mut self) -> impl Iterator<Item = String> {
         self.outdated = None;
-        self.named.values_mut().filter_map(|it| Some(it.take()?.0))
+        self.warnings
+            .values_mut()
+            .filter_map(Option::take)
+            .map(|(name, _)| name)
     }
 }
 
@@ -53,10 +56,10 @@ impl Absences {
     /// mesh. Their former folders may have had data that no other disk has.
     pub fn replaced(&self) -> Vec<String> {
         self.replaced
-            .named
+            .warnings
             .values()
             .flatten()
-            .map(|it| it.0.clone())
+            .map(|(name, _)| name.clone())
             .collect()
     }
 
@@ -69,19 +72,19 @@ impl Absences {
     pub(super) fn review_replaced(&mut self, now: Time) {
         let Replaced {
             mut unseen,
-            mut named,
+            mut warnings,
             mut outdated,
         } = std::mem::take(&mut self.replaced);
-        outdated.take_if(|it| it.1 <= now);
+        outdated.take_if(|(_, expires_at)| *expires_at <= now);
 
         let covered = self
             .away()
             .filter(|it| it.fate.is_covered() && !it.fate.is_witnessed);
         let (intact, doubtful): (Vec<_>, Vec<_>) =
             covered.partition(|it| it.fate.successor == Some(Stored::Intact));
-        for it in &doubtful {
-            let processes = unseen.entry(it.name().to_owned()).or_default();
-            processes.insert(it.process);
+        for record in &doubtful {
+            let processes = unseen.entry(record.name().to_owned()).or_default();
+            processes.insert(record.process);
         }
 
         // A member in its first run also has a new folder. If a restarted peer has missed it, the
@@ -90,24 +93,24 @@ impl Absences {
             intact.iter().any(|it| it.name() == name) && doubtful.iter().all(|it| it.name() != name)
         };
         let returned = self.live().map(|it| &it.record);
-        for it in returned.filter(|it| it.statement.version > 0) {
+        for record in returned.filter(|record| record.statement.version > 0) {
             // A process that was only cut off still has the folder that it began with.
-            let absent = unseen.remove(it.name()).unwrap_or_default();
-            let has_restarted = absent.iter().any(|absent| *absent != it.process);
-            if has_restarted && it.statement.stored == Stored::New {
-                named
-                    .entry(it.process)
-                    .or_insert(Some((it.name().into(), now + ABSENCE_REPORTED_FOR)));
+            let absent = unseen.remove(record.name()).unwrap_or_default();
+            let has_restarted = absent.iter().any(|absent| *absent != record.process);
+            if has_restarted && record.statement.stored == Stored::New {
+                warnings
+                    .entry(record.process)
+                    .or_insert(Some((record.name().into(), now + ABSENCE_REPORTED_FOR)));
             }
         }
 
-        named.retain(|process, warning| {
-            warning.take_if(|it| it.1 <= now || is_cleared(&it.0));
+        warnings.retain(|process, warning| {
+            warning.take_if(|(name, expires_at)| *expires_at <= now || is_cleared(name));
             warning.is_some() || self.processes.contains_key(process)
         });
         self.replaced = Replaced {
             unseen,
-            named,
+            warnings,
             outdated,
         };
     }
@@ -115,7 +118,7 @@ impl Absences {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Process;
+    use super::super::{Away, Process};
     use super::*;
 
     #[test]
@@ -123,7 +126,7 @@ mod tests {
         for (successor, warnings) in [(Stored::Intact, 0), (Stored::New, 1)] {
             let mut absences = Absences::default();
             let [mut remembered, mut running] = [1, 2].map(|it| Process::of(Instance(it)));
-            remembered.away = Some((Time::ZERO, Time::ZERO));
+            remembered.away = Some(Away::new(Time::ZERO, Time::ZERO));
             remembered.record.fate.cover();
             running.record.statement.version = 1;
             running.record.statement.stored = Stored::New;
@@ -140,7 +143,7 @@ mod tests {
     fn a_member_in_its_first_run_returns_from_a_cut_without_a_warning() {
         let mut absences = Absences::default();
         let mut member = Process::of(Instance(1));
-        member.away = Some((Time::ZERO, Time::ZERO));
+        member.away = Some(Away::new(Time::ZERO, Time::ZERO));
         member.record.fate.cover();
         member.record.statement.version = 1;
         member.record.statement.stored = Stored::New;

@@ -38,17 +38,19 @@ impl Absences {
         {
             let retired = &mut self.evidence.retired;
             let name = process.record.name();
-            retired.retain(|it| it.0 != name);
+            retired.retain(|(member, _)| member != name);
             retired.push((name.into(), peer.0));
             retired.drain(..retired.len().saturating_sub(MAX_RETIRED));
             self.evidence.is_last = mesh.current().all(|it| self.evidence.is_retired(it));
         }
 
-        let witness = process.attestation.as_ref().filter(|it| it.has_recalled);
-        if let Some((witness, drained)) = witness.zip(self.drained_predecessor)
-            && witness.retired.contains(&Instance(drained))
-            && !std::mem::replace(&mut self.is_superseded, true)
+        if let Some(attestation) = &process.attestation
+            && attestation.has_recalled
+            && let Some(drained) = self.drained_predecessor
+            && attestation.retired.contains(&Instance(drained))
+            && !self.is_superseded
         {
+            self.is_superseded = true;
             self.withdraw_records();
         }
     }
@@ -62,14 +64,14 @@ impl Absences {
             .map(|it| &it.record.statement)
             .filter(|it| it.stored == Stored::Intact);
         let returned: Vec<_> = intact.map(|it| it.name.clone()).collect();
-        for (id, it) in &mut self.processes {
-            let statement = &mut it.record.statement;
+        for (id, process) in &mut self.processes {
+            let statement = &mut process.record.statement;
             if *id == remembered_process(&statement.name, self.drained_predecessor)
                 && !returned.contains(&statement.name)
             {
                 statement.version = 1;
                 statement.is_drained = true;
-                it.share(&mut self.changes);
+                process.share(&mut self.changes);
             }
         }
     }

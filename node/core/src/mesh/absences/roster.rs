@@ -31,7 +31,7 @@ impl Roster {
         entry.process = entry.process.or(process);
         entry.seen_at = entry.seen_at.max(seen_at);
         if self.members.len() > MAX_NAMES
-            && let Some((oldest, _)) = self.members.iter().min_by_key(|it| it.1.seen_at)
+            && let Some((oldest, _)) = self.members.iter().min_by_key(|(_, entry)| entry.seen_at)
         {
             let oldest = oldest.clone();
             self.members.remove(&oldest);

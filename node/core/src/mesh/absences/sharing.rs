@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::retiring::remembered_process;
-use super::{Absences, Attestation, History, MAX_REMEMBERED, Process, Record, Stored};
+use super::{Absences, Attestation, Away, History, MAX_REMEMBERED, Process, Record, Stored};
 use crate::mesh::barrier::Gap;
 use crate::mesh::timers::LONGEST_ABSENCE;
 use crate::mesh::{Instance, Mesh, Time};
@@ -14,7 +14,7 @@ impl Absences {
     /// Forgets which facts about absent processes `peer` has been sent, so that its new session
     /// gets all of them again.
     pub(crate) fn handle_session(&mut self, mesh: &Mesh, peer: Instance) {
-        self.told
+        self.sent_changes
             .retain(|it, _| *it != peer && mesh.contacts.contains_key(it));
     }
 
@@ -32,20 +32,25 @@ impl Absences {
         peer: Instance,
         now: Time,
     ) -> Option<Vec<(Record, u64)>> {
-        if self.told.get(&peer) == Some(&self.changes) {
+        if self.sent_changes.get(&peer) == Some(&self.changes) {
             return None;
         }
-        let told = self.told.insert(peer, self.changes);
-        let mut own = Record::unknown(mesh.me);
-        own.statement = self.own.statement().clone();
-        let own = (self.own.shared > told.unwrap_or(0)).then_some((own, 0));
-        let others = self
-            .processes
-            .values()
-            .filter(|it| it.away.is_some())
-            .filter(|it| told.is_none() || it.shared > told)
-            .map(|it| (it.record.clone(), it.age(now).as_millis() as u64));
-        Some(own.into_iter().chain(others).collect::<Vec<_>>()).filter(|it| !it.is_empty())
+        let last_sent = self.sent_changes.insert(peer, self.changes);
+
+        let mut records = Vec::new();
+        if self.own.shared > last_sent.unwrap_or(0) {
+            let mut own = Record::unknown(mesh.me);
+            own.statement = self.own.statement().clone();
+            records.push((own, 0));
+        }
+
+        for process in self.processes.values().filter(|it| it.away.is_some()) {
+            if last_sent.is_none() || process.shared > last_sent {
+                records.push((process.record.clone(), process.age(now).as_millis() as u64));
+            }
+        }
+
+        (!records.is_empty()).then_some(records)
     }
 
     pub(crate) fn handle_records(
@@ -56,37 +61,42 @@ impl Absences {
         attestation: Option<Attestation>,
         now: Time,
     ) {
-        for (record, ms) in records.into_iter().filter(|it| it.0.process != mesh.me) {
-            // The age dates a loss. A lower one would void the cursors that followed that loss.
+        for (record, age_ms) in records
+            .into_iter()
+            .filter(|(record, _)| record.process != mesh.me)
+        {
+            // The age of the absence tells when the data was lost. If it were too low, cursors
+            // from after that loss would become invalid, too.
             let id = record.process;
-            let age = Time::from_millis(ms).min(LONGEST_ABSENCE);
+            let age = Time::from_millis(age_ms).min(LONGEST_ABSENCE);
             let is_full = self.processes.len() > mesh.standings.len() + 2 * MAX_REMEMBERED;
             if is_full && !self.processes.contains_key(&id) {
                 continue;
             }
 
-            let it = self.processes.entry(id).or_insert(Process::of(id));
+            let process = self.processes.entry(id).or_insert(Process::of(id));
             // A newer statement shows that the process has run since it seemed gone. Its former
             // absence must not count towards giving up its data.
-            if it.away.is_some() && record.statement.version > it.record.statement.version {
-                it.away = Some((now, age));
+            if process.away.is_some() && record.statement.version > process.record.statement.version
+            {
+                process.away = Some(Away::new(now, age));
             }
-            it.record.merge(&record);
+            process.record.merge(&record);
             if id == from {
-                it.is_heard = true;
-                it.is_current |= it.away.is_some() && mesh.gap_of(id) != Some(Gap::Pause);
+                process.is_heard = true;
+                process.is_current |= process.away.is_some() && mesh.gap_of(id) != Some(Gap::Pause);
                 continue;
             }
 
-            it.shared.get_or_insert(0);
-            if !mesh.is_live(id) && it.record.statement.version == record.statement.version {
-                it.away = Some((now, it.age(now).max(age)));
+            process.shared.get_or_insert(0);
+            if !mesh.is_live(id) && process.record.statement.version == record.statement.version {
+                process.away = Some(Away::new(now, process.age(now).max(age)));
             }
 
-            if (it.record.statement.version, it.record.fate)
-                != (record.statement.version, record.fate)
-            {
-                it.share(&mut self.changes);
+            let knows_more = process.record.statement.version != record.statement.version
+                || process.record.fate != record.fate;
+            if knows_more {
+                process.share(&mut self.changes);
             }
         }
 
@@ -115,7 +125,7 @@ impl Absences {
         let own = self.own.statement();
         let is_new = |it: &Record| it.name() == own.name && it.fate.successor.is_none();
         if self.away().any(is_new) {
-            self.succeed(Stored::Intact, !own.is_merging);
+            self.note_restart_of_self(Stored::Intact, !own.is_merging);
         }
     }
 
@@ -164,7 +174,7 @@ impl Absences {
         self.unmet = missing.iter().cloned().collect();
         let live = self.live().map(|it| &it.record.statement);
         let emptied = live.filter(|it| it.stored != Stored::Intact && names.contains(&it.name));
-        let mut all: Vec<_> = emptied
+        let mut absent: Vec<_> = emptied
             .map(|it| &it.name)
             .chain(missing)
             .map(|it| (it.clone(), disks.contains(it)))
@@ -172,20 +182,22 @@ impl Absences {
         // Add this node itself if its disk has lost data. A new data folder does not count, because
         // it cannot tell whether an earlier folder had any data.
         let has_lost_data = matches!(self.own.stored(), Stored::Empty | Stored::Lost);
-        all.extend(has_lost_data.then(|| (self.own.statement().name.clone(), true)));
+        if has_lost_data {
+            absent.push((self.own.statement().name.clone(), true));
+        }
 
-        for (name, had_disk) in all {
+        for (name, had_disk) in absent {
             let id = remembered_process(&name, self.drained_predecessor);
-            let it = self.processes.entry(id).or_insert(Process::of(id));
-            let record = &mut it.record;
+            let process = self.processes.entry(id).or_insert(Process::of(id));
+            let record = &mut process.record;
             record.fate.has_ended |= !missing.contains(&name);
             record.statement.name = name;
             record.fate.has_joined = true;
             if had_disk {
                 record.statement.stored = Stored::Intact;
             }
-            it.away.get_or_insert((now, Time::ZERO));
-            it.share(&mut self.changes);
+            process.away.get_or_insert(Away::new(now, Time::ZERO));
+            process.share(&mut self.changes);
         }
     }
 
@@ -206,17 +218,21 @@ impl Absences {
         for (name, process) in news.roster.iter().take(MAX_REMEMBERED) {
             self.roster.note(name, *process, Time::ZERO);
         }
-        let it = self.processes.entry(from).or_insert(Process::of(from));
-        if it.record.statement.version == 0 {
-            it.record.statement.stored = news.stored;
+        let sender = self.processes.entry(from).or_insert(Process::of(from));
+        if sender.record.statement.version == 0 {
+            sender.record.statement.stored = news.stored;
         }
     }
 
     /// In a mesh with disks, assumes an intact disk for each live peer that has stated nothing yet,
     /// and has no link to this node over which it could.
-    pub(super) fn assume(&mut self, mesh: &Mesh) {
-        for (id, it) in self.processes.iter_mut().filter(|it| mesh.is_live(*it.0)) {
-            let statement = &mut it.record.statement;
+    pub(super) fn assume_intact_disks(&mut self, mesh: &Mesh) {
+        for (id, process) in self
+            .processes
+            .iter_mut()
+            .filter(|(id, _)| mesh.is_live(**id))
+        {
+            let statement = &mut process.record.statement;
             if statement.version == 0 && mesh.knows_disks() && !mesh.state_of(*id).is_accepted() {
                 statement.stored = statement.stored.max(Stored::Intact);
             }

@@ -127,8 +127,8 @@ impl Own {
         self.overdue = all.into_iter().map(|it| (it, until(it))).collect();
         self.overdue
             .iter()
-            .filter(|it| awake < *it.1)
-            .map(|it| *it.0)
+            .filter(|(_, deadline)| awake < **deadline)
+            .map(|(peer, _)| *peer)
             .collect()
     }
 
@@ -175,11 +175,9 @@ impl Absences {
     pub(crate) fn note_withdrawal(&mut self, mesh: &Mesh) {
         let is_unread = self.own.is_merging && !self.has_recalled;
         self.own.is_drained = mesh.has_successor() && !is_unread;
-        self.evidence.drained_as = self
-            .own
-            .is_drained
-            .then_some(mesh.me.0)
-            .or(self.evidence.drained_as);
+        if self.own.is_drained {
+            self.evidence.drained_as = Some(mesh.me.0);
+        }
     }
 
     /// Renews this node's statement of who has its copies. `is_settled` tells whether all of this
@@ -201,8 +199,7 @@ impl Absences {
         let (released, unreleased): (Vec<_>, Vec<_>) = self
             .processes
             .iter()
-            .filter(|it| it.1.away.is_some())
-            .filter(|it| !it.1.record.statement.is_drained)
+            .filter(|(_, it)| it.away.is_some() && !it.record.statement.is_drained)
             .partition(|(id, it)| !it.was_live || old.released.contains(id));
         let mut new = Statement {
             version: old.version,
@@ -214,24 +211,27 @@ impl Absences {
             is_drained: self.own.is_drained,
             has_only_copy: false,
             is_merging: false,
-            released: released.into_iter().map(|it| *it.0).collect(),
+            released: released.into_iter().map(|(id, _)| *id).collect(),
             sources: holdings.sources,
             overdue: BTreeSet::new(),
         };
-        new.released.extend(self.is_unused().then_some(mesh.me));
+        if self.is_unused() {
+            new.released.insert(mesh.me);
+        }
 
-        let is_wide = !unreleased.is_empty() || (reach, is_empty) != (new.reach, new.is_empty);
+        let is_wide = !unreleased.is_empty() || reach != new.reach || is_empty != new.is_empty;
         let may_narrow =
             mesh.has_successor() && (is_wide || self.own.was_alone || self.own.is_merging);
         let is_placed = mesh.has_successor() || mesh.is_in_ring();
-        let is_due = may_narrow || is_placed && self.has_unmerged_predecessor();
+        let is_due = may_narrow || (is_placed && self.has_unmerged_predecessor());
         let is_settled = is_due && !mesh.was_away() && is_settled();
         if is_settled && may_narrow {
             new.reach = reach;
             new.is_empty = is_empty;
             self.own.was_alone = false;
             self.own.is_merging = false;
-            new.released.extend(unreleased.into_iter().map(|it| *it.0));
+            new.released
+                .extend(unreleased.into_iter().map(|(id, _)| *id));
         }
 
         let is_source = self
@@ -243,7 +243,7 @@ impl Absences {
             .own
             .await_overdue(holdings.overdue, mesh.awake_time(now));
         self.publish(mesh, new);
-        self.succeed(self.own.stored, is_settled);
+        self.note_restart_of_self(self.own.stored, is_settled);
     }
 
     /// Makes `new` this node's statement of who has its copies, and schedules it for sending if it
@@ -272,20 +272,24 @@ impl Absences {
     /// Notes that this node's earlier processes have ended, and that this process has found their
     /// disk in the state `stored`. `is_settled` means that the disk's data has reached its owners
     /// and replicas.
-    pub(super) fn succeed(&mut self, stored: Stored, is_settled: bool) {
-        let all = self.processes.values_mut();
+    pub(super) fn note_restart_of_self(&mut self, stored: Stored, is_settled: bool) {
+        let processes = self.processes.values_mut();
         let name = &self.own.stated.name;
-        for it in all.filter(|it| !name.is_empty() && it.record.name() == name) {
-            let before = it.record.fate;
-            let is_open = before.successor.is_none_or(|it| it == Stored::NoDisk);
-            it.record.fate = before.union(Fate {
+        for process in processes.filter(|it| !name.is_empty() && it.record.name() == name) {
+            let before = process.record.fate;
+            let successor = match before.successor {
+                None | Some(Stored::NoDisk) => Some(stored),
+                Some(_) => None,
+            };
+
+            process.record.fate = before.union(Fate {
                 has_ended: true,
-                successor: is_open.then_some(stored),
+                successor,
                 is_merged: is_settled && stored == Stored::Intact,
                 ..before
             });
-            if it.record.fate != before {
-                it.share(&mut self.changes);
+            if process.record.fate != before {
+                process.share(&mut self.changes);
             }
         }
     }

@@ -17,21 +17,21 @@ impl Absences {
         &self.unreturned
     }
 
-    pub(crate) fn retain_vouched(&mut self, keeps: impl Fn(&str) -> bool) {
-        self.evidence.vouched.retain(|it| keeps(it));
+    pub(crate) fn retain_vouched(&mut self, is_retained: impl Fn(&str) -> bool) {
+        self.evidence.vouched.retain(|it| is_retained(it));
         // Remember a member's last met process also if this node tracks any process of that member.
-        // `keeps` can miss the member, because a new process can link before gossip lists it.
+        // `is_retained` can miss the member, because a new process can link before gossip lists it.
         let has_run = |name: &str| self.processes.values().any(|it| it.record.name() == name);
         self.evidence
             .lineage
-            .forget_others(|it| keeps(it) || has_run(it));
+            .retain_with_outdated(|it| is_retained(it) || has_run(it));
     }
 
     /// Decides for which members this node vouches that other disks have all their acked data.
     /// Returns the evidence to send to the peers.
     pub(super) fn attest(&mut self, mesh: &Mesh) -> Attestation {
         let mut attestation = Attestation {
-            min_copies: 1 + u8::from(mesh.needs_replica()),
+            min_copies: if mesh.needs_replica() { 2 } else { 1 },
             has_recalled: self.has_recalled,
             ..Attestation::default()
         };
@@ -56,25 +56,25 @@ impl Absences {
             );
         }
 
-        for it in self.processes.values() {
+        for process in self.processes.values() {
             // Stop vouching that a member's data is on other disks if it may have data without a
             // replica. Ignore a process that has restarted with an empty disk, because it tells
             // nothing about the data on the member's former disk.
-            let is_replacement = it.record.statement.stored != Stored::Intact
-                && it.away.is_none()
-                && (!self.has_recalled || open.contains(it.record.name()));
-            if self.is_doubted(mesh, it) && !(is_replacement && it.needs_replica()) {
-                vouched.remove(it.record.name());
+            let is_replacement = process.record.statement.stored != Stored::Intact
+                && process.away.is_none()
+                && (!self.has_recalled || open.contains(process.record.name()));
+            if self.is_doubted(mesh, process) && !(is_replacement && process.needs_replica()) {
+                vouched.remove(process.record.name());
             }
         }
 
-        for it in self.live().filter(|it| it.record.statement.version > 0) {
+        for peer in self.live().filter(|it| it.record.statement.version > 0) {
             // Stop vouching that a member's data is on other disks if any peer refuses to vouch for
             // that. The refusal then stays in effect even if that peer disappears.
-            if !it.record.has_disk() {
+            if !peer.record.has_disk() {
                 vouched.clear();
             }
-            let verdicts = it.attestation.iter().flat_map(|it| &it.vouches);
+            let verdicts = peer.attestation.iter().flat_map(|it| &it.vouches);
             for (name, _) in verdicts.filter(|(_, vouches)| !**vouches) {
                 vouched.remove(name);
             }
@@ -93,21 +93,21 @@ impl Absences {
     }
 
     /// Whether the live nodes may lack data of a process that is away.
-    fn is_open(&self, one: &Record) -> bool {
-        let is_merged = one.fate.is_merged && one.fate.successor == Some(Stored::Intact);
-        !is_merged && !one.fate.is_accepted && self.had_last_copies(one)
+    fn is_open(&self, record: &Record) -> bool {
+        let is_merged = record.fate.is_merged && record.fate.successor == Some(Stored::Intact);
+        !is_merged && !record.fate.is_accepted && self.had_last_copies(record)
     }
 
     /// Whether other live nodes have replicas of all data of the live `process`, and `process` acks
     /// no new data without a replica.
     fn is_replicated(&self, process: &Process) -> bool {
-        let one = &process.record;
-        let statement = &process.record.statement;
+        let record = &process.record;
+        let statement = &record.statement;
         process.needs_replica()
-            && one.fate.has_joined
+            && record.fate.has_joined
             && !statement.has_only_copy
             && !statement.is_merging
-            && !self.away().any(|it| one.is_partner_of(it))
+            && !self.away().any(|it| record.is_partner_of(it))
     }
 
     /// Whether this node must not vouch that other disks have all data of `process`. That is so if
@@ -120,8 +120,8 @@ impl Absences {
             || process.was_live && (statement.version > 0 || process.away.is_some());
         // If the whole mesh stops, ignore that the process reports data without a replica. Every
         // node reports that then, although the replicas remain on the other nodes' disks.
-        let do_all_stop = mesh.is_leaving && self.evidence.drained_as.is_none();
-        let is_alone = statement.has_only_copy && !do_all_stop;
+        let is_mesh_stopping = mesh.is_leaving && self.evidence.drained_as.is_none();
+        let is_alone = statement.has_only_copy && !is_mesh_stopping;
         is_met
             && fate.successor.is_none()
             && (!process.needs_replica() || statement.is_merging || is_alone)
@@ -137,14 +137,18 @@ impl Absences {
             .vouches
             .keys()
             .find(|it| self.is_vouched_by_all(it) && self.is_only_absent(it));
-        for it in self.processes.values_mut().filter(|it| it.away.is_some()) {
-            if covered.is_some_and(|name| name == it.record.name()) && it.record.fate.cover() {
-                it.share(&mut self.changes);
+        for process in self.processes.values_mut().filter(|it| it.away.is_some()) {
+            if covered.is_some_and(|name| name == process.record.name()) {
+                let has_changed = process.record.fate.cover();
+                if has_changed {
+                    process.share(&mut self.changes);
+                }
             }
-            let one = &it.record;
-            let fate = it.record.fate;
-            if fate.is_covered() && fate.successor.is_none() && one.statement.version == 0 {
-                self.unreturned.insert(one.name().into());
+
+            let record = &process.record;
+            let fate = record.fate;
+            if fate.is_covered() && fate.successor.is_none() && record.statement.version == 0 {
+                self.unreturned.insert(record.name().into());
             }
         }
         for it in self.processes.values().filter(|it| it.away.is_none()) {
@@ -173,10 +177,11 @@ impl Absences {
             }
             let is_here = record.name() == self.own.statement().name
                 || self.live().any(|live| live.record.name() == record.name());
-            is_here && record.fate.successor == Some(Stored::Intact)
-                || record.fate.is_witnessed
-                    && !record.fate.is_covered()
-                    && !self.had_last_copies(record)
+            if is_here && record.fate.successor == Some(Stored::Intact) {
+                return true;
+            }
+
+            record.fate.is_witnessed && !record.fate.is_covered() && !self.had_last_copies(record)
         })
     }
 }
