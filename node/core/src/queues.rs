@@ -203,16 +203,22 @@ impl Queues {
         self.dispatch_local();
 
         let context = &mut self.context;
-        let is_short = context.limits.shared_bytes < context.limits.all_bytes;
-        let replica_bytes = if is_short { self.replicas.bytes() } else { 0 };
+        let is_memory_limited = context.limits.shared_bytes < context.limits.all_bytes;
+        let replica_bytes = if is_memory_limited {
+            self.replicas.bytes()
+        } else {
+            0
+        };
         self.owner.check(context, replica_bytes);
         context.stop_ticking();
         self.pushes.announce_last(context);
         self.pushes.resume_publishers(context);
 
-        let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
-        let has_copies = has_copies || !context.parked.is_empty() || !context.incoming.is_empty();
-        let has_copies = has_copies || !context.witnessed.is_empty();
+        let has_copies = !self.owner.is_empty()
+            || !self.replicas.is_empty()
+            || !context.parked.is_empty()
+            || !context.incoming.is_empty()
+            || !context.witnessed.is_empty();
         let is_awaited = self.pushes.budget().is_awaited() || !self.inquiries.is_empty();
         let is_full = self.pushes.budget().is_at_hard_limit(&context.limits);
         if has_copies || self.workers.needs_checks() || is_awaited || is_full {
@@ -224,7 +230,8 @@ impl Queues {
         self.next_expiry = self.context.now + EXPIRY_EVERY;
         self.pushes.expire(&mut self.context);
         self.replicas.promote_orphans(&self.context);
-        self.promote_parked(false);
+        let has_node_gone = false;
+        self.promote_parked(has_node_gone);
         self.advance_spares();
         self.review_witnessed();
         let task_bytes = self.held_bytes();
@@ -287,7 +294,7 @@ impl Queues {
             self.replicas.promote_of(&gone);
         }
         if let Some(former) = &former_ring {
-            self.testify(former);
+            self.hand_off_witnessed(former);
         }
         self.promote_parked(!gone.is_empty());
         self.advance_spares();

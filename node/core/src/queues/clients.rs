@@ -38,9 +38,9 @@ impl Queues {
     ) -> Option<String> {
         self.enter(now);
         let context = &mut self.context;
-        let wrong = self.pushes.handle_tasks(context, client, chunk, spans);
+        let error = self.pushes.handle_tasks(context, client, chunk, spans);
         self.dispatch_local();
-        wrong
+        error
     }
 
     /// Counts a message from a PUSH socket as refused, because it was too large or had too many
@@ -65,18 +65,24 @@ impl Queues {
     /// them.
     pub fn handle_grouped(&mut self, messages: &[Grouped], now: Time) {
         self.enter(now);
+        let waits_for_room = false;
         self.pushes
-            .handle_grouped(&mut self.context, messages, false);
+            .handle_grouped(&mut self.context, messages, waits_for_room);
         self.dispatch_local();
     }
 
     /// Handles pushes for which the client wants an ack. Each is acked when its task is committed.
-    pub(crate) fn handle_acked_pushes(&mut self, client: ClientId, all: Vec<AckedPush>, now: Time) {
-        if all.is_empty() {
+    pub(crate) fn handle_acked_pushes(
+        &mut self,
+        client: ClientId,
+        pushes: Vec<AckedPush>,
+        now: Time,
+    ) {
+        if pushes.is_empty() {
             return;
         }
         self.enter(now);
-        self.pushes.handle_acked(&mut self.context, client, all);
+        self.pushes.handle_acked(&mut self.context, client, pushes);
         self.dispatch_local();
     }
 

@@ -172,8 +172,8 @@ impl Context {
             return None;
         }
 
-        let is_mine = |ring: &Ring, it| ring.owner(it) == Some(self.me);
-        let new = Partition::all().filter(|it| is_mine(ring, *it) && !is_mine(&former, *it));
+        let owns = |ring: &Ring, partition| ring.owner(partition) == Some(self.me);
+        let new = Partition::all().filter(|it| owns(ring, *it) && !owns(&former, *it));
         self.arriving.extend(new.map(PartitionId::from));
         self.last_owner = None;
         self.arriving_until = self.awake_time() + AGREEMENT_TIMEOUT;
@@ -235,7 +235,7 @@ impl Context {
     /// Whether `owner` no longer owns a queue, and the new owner may already be delivering the
     /// queue's tasks. The new owner starts to deliver when `owner` is dead, or when its limited
     /// wait for the hand-off is over.
-    pub(super) fn is_succeeded(&mut self, owner: Instance, queue: &Bytes) -> bool {
+    pub(super) fn is_superseded(&mut self, owner: Instance, queue: &Bytes) -> bool {
         self.cached_owner_of(queue) != owner
             && (self.awake_time() >= self.arriving_until || !self.mesh.is_live(owner))
     }
@@ -277,11 +277,12 @@ impl Context {
     }
 
     pub(super) fn note_advanced(&mut self, queue: &Bytes) {
-        if self
-            .advanced
-            .as_mut()
-            .is_some_and(|it| it.insert(queue.clone()))
-        {
+        let Some(advanced) = &mut self.advanced else {
+            return;
+        };
+
+        let is_new = advanced.insert(queue.clone());
+        if is_new {
             self.outputs.push_back(Output::Client(ClientId::INTERNAL));
         }
     }
@@ -364,7 +365,12 @@ impl Context {
     /// Counts tasks that are dropped without an error for their sender. The first such drop in a
     /// while is also reported as [`Output::TasksDropped`].
     pub(super) fn note_drop(&mut self, queue: &Bytes, why: DropReason, tasks: usize) {
-        if tasks > 0 && self.drops.add(queue, why, tasks as u64, self.now) {
+        if tasks == 0 {
+            return;
+        }
+
+        let is_first_drop = self.drops.add(queue, why, tasks as u64, self.now);
+        if is_first_drop {
             let dropped = Output::TasksDropped(queue.clone(), why);
             self.outputs.push_back(dropped);
         }
@@ -469,8 +475,8 @@ impl Context {
     /// `age` is the age of the newest of these ids. Also schedules a rewrite of the queue's
     /// finished ids on the disk.
     pub(super) fn note_forgotten(&mut self, queue: &Bytes, age: Time) {
-        let least = self.forgotten_age.entry(queue.clone()).or_insert(age);
-        *least = age.min(*least);
+        let newest_age = self.forgotten_age.entry(queue.clone()).or_insert(age);
+        *newest_age = age.min(*newest_age);
         self.note_dropped(queue);
     }
 

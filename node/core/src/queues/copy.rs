@@ -226,15 +226,18 @@ impl QueueCopy {
         Some(id)
     }
 
-    /// Forgets the expired ids in the copies of a witness, and the oldest beyond `most_ranges`.
+    /// Forgets the expired ids in the copies of a witness, and the oldest beyond `max_ranges`.
     /// Returns the queues whose last command has expired.
     pub(super) fn limit_commands<'a>(
         copies: impl Iterator<Item = (&'a Bytes, &'a mut Self)>,
-        most_ranges: usize,
+        max_ranges: usize,
         now: Time,
     ) -> Vec<Bytes> {
         let copies = Vec::from_iter(copies);
-        let share = fair_share(copies.iter().map(|it| it.1.finished.len()), most_ranges);
+        let share = fair_share(
+            copies.iter().map(|(_, copy)| copy.finished.len()),
+            max_ranges,
+        );
         let mut expired = Vec::new();
         for (queue, Self { finished, .. }) in copies {
             finished.expire(now);
@@ -266,13 +269,13 @@ pub(super) fn forget_old(
     task_bytes: usize,
 ) {
     let now = context.now;
-    let ids: usize = copies.iter().map(|it| it.1.messages.len()).sum();
+    let keys: usize = copies.iter().map(|(_, copy)| copy.messages.len()).sum();
     // The other half of the room for expired keys is left to last values.
     let room = context.budgets.held_key_bytes(task_bytes) / 2;
-    let fits = ids <= deduplication::MOST_HELD.min(room / KEY_BYTES);
+    let fits = keys <= deduplication::MAX_HELD_KEYS.min(room / KEY_BYTES);
     let may_hide_clients = context.mesh.may_hide_clients();
     for (queue, copy) in &mut copies {
-        if ids > room / KEY_BYTES {
+        if keys > room / KEY_BYTES {
             copy.messages.release();
         } else if fits && may_hide_clients {
             copy.messages.hold(now);
@@ -283,19 +286,19 @@ pub(super) fn forget_old(
         copy.messages.expire(now);
     }
 
-    let ranges = copies.iter().map(|it| it.1.finished.len());
-    let most_ranges = context.budgets.ranges();
+    let ranges = copies.iter().map(|(_, copy)| copy.finished.len());
+    let max_ranges = context.budgets.ranges();
     let ranges = fair_share(
         ranges,
-        most_ranges.saturating_sub(context.witnessed.ranges()),
+        max_ranges.saturating_sub(context.witnessed.ranges()),
     );
-    let ids = copies.iter().map(|it| it.1.messages.len());
-    let ids = fair_share(ids, MOST_KEYS);
+    let keys = copies.iter().map(|(_, copy)| copy.messages.len());
+    let keys = fair_share(keys, MOST_KEYS);
     for (queue, copy) in copies {
         if let Some(excess @ 1..) = copy.finished.len().checked_sub(ranges) {
             context.note_forgotten(queue, copy.finished.forget_oldest(excess, now));
         }
-        if let Some(excess @ 1..) = copy.messages.len().checked_sub(ids) {
+        if let Some(excess @ 1..) = copy.messages.len().checked_sub(keys) {
             copy.messages.forget_oldest(excess);
         }
     }
@@ -328,9 +331,9 @@ mod tests {
     #[test]
     fn a_copy_with_too_many_ids_forgets_its_oldest_and_the_others_keep_theirs() {
         let task = |number| TaskId { origin: 1, number };
-        let most_ranges = crate::memory::Budgets::default().ranges();
+        let max_ranges = crate::memory::Budgets::default().ranges();
         let mut copies = [QueueCopy::default(), QueueCopy::default()];
-        for (copy, count) in copies.iter_mut().zip([10, most_ranges as u64]) {
+        for (copy, count) in copies.iter_mut().zip([10, max_ranges as u64]) {
             for number in 1..=count {
                 let (id, now) = (task(2 * number), Time::from_micros(number));
                 copy.finished.insert(id.number, id, now);
@@ -345,7 +348,7 @@ mod tests {
         let sizes = copies
             .each_ref()
             .map(|it| (it.finished.len(), it.deduplication.len()));
-        assert_eq!(sizes, [(10, 10), (most_ranges - 10, MOST_KEYS - 10)]);
+        assert_eq!(sizes, [(10, 10), (max_ranges - 10, MOST_KEYS - 10)]);
         assert!(!copies[1].has_message(10) && copies[1].has_message(11));
     }
 }

@@ -45,14 +45,14 @@ impl Queues {
         self.context.take_forgotten()
     }
 
-    /// Loads up to `most` of the rows that were read from this node's disk into the queue in
+    /// Loads up to `max_rows` of the rows that were read from this node's disk into the queue in
     /// memory. Returns whether all rows of the queue are loaded now.
     pub(crate) fn restore(
         &mut self,
         queue: &Bytes,
         stored: &mut QueueRows,
         ids: &mut VecDeque<MessageIdRow>,
-        most: usize,
+        max_rows: usize,
         clocks: Clocks,
         now: Time,
     ) -> bool {
@@ -60,7 +60,7 @@ impl Queues {
         let context = &mut self.context;
         let owner = &mut self.owner;
         owner.expect_copy(context, context.me, queue, Amount::default());
-        for piece in rows::take_pieces(stored, ids, most, clocks) {
+        for piece in rows::take_pieces(stored, ids, max_rows, clocks) {
             context.witnessed.restore(queue, &piece.finished, now);
             owner.merge_own(context, queue, piece);
         }
@@ -134,12 +134,12 @@ pub(super) fn copies_of<'a>(
     replicas.extend(spares);
     let copies: Vec<_> = owned
         .into_iter()
-        .chain(replicas.iter().map(|it| it.0))
+        .chain(replicas.iter().map(|(copy, _)| *copy))
         .collect();
     let stores = copies
         .iter()
         .map(|it| &it.store)
-        .chain(replicas.iter().flat_map(|it| it.1.stores()))
+        .chain(replicas.iter().flat_map(|(_, former)| former.stores()))
         .chain(parked.store_of(queue))
         .collect();
     (copies, stores)

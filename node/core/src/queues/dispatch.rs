@@ -146,7 +146,7 @@ impl Queues {
             Message::Moved { queue, seq } => {
                 owner.handle_moved(context, from, &queue, PieceSeq(seq))
             }
-            Message::AskFinished { queue } => owner.tell_finished(context, from, &queue),
+            Message::AskFinished { queue } => owner.send_finished(context, from, &queue),
             Message::FinishedIds { queue, ids } => self.handle_finished(&queue, ids),
             Message::Park => context.parked.require(),
             Message::Announce {
@@ -184,7 +184,7 @@ impl Queues {
     fn handle_verdict(&mut self, from: Instance, ticket: u64, verdict: Verdict) {
         let context = &mut self.context;
         let ticket = Ticket(ticket);
-        match context.handle_noticed(from, ticket) {
+        match context.handle_notice_answer(from, ticket) {
             Some(queue) => self.owner.advance(context, &queue),
             None => self
                 .inquiries
@@ -209,7 +209,9 @@ impl Queues {
             return asker.answer(context, Verdict::Later);
         }
         let found = match addition {
-            Some(Addition::Found(it @ (Verdict::Cancelled | Verdict::Removed))) => Some(it),
+            Some(Addition::Found(verdict @ (Verdict::Cancelled | Verdict::Removed))) => {
+                Some(verdict)
+            }
             _ => None,
         };
         self.owner

@@ -32,13 +32,13 @@ pub(super) struct Inquiries {
     /// The unanswered inquiries, by the ticket number that their answers must name. An inquiry gets
     /// a new ticket each time that it is sent, so that late answers to an earlier attempt are
     /// ignored.
-    open: BTreeMap<Ticket, Open>,
+    open: BTreeMap<Ticket, OpenInquiry>,
     last_ticket: Ticket,
-    of_clients: HashMap<ClientId, usize, FixedState>,
+    client_counts: HashMap<ClientId, usize, FixedState>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenInquiry {
     client: ClientId,
     id: PushId,
     queue: Bytes,
@@ -67,7 +67,7 @@ impl Inquiries {
     }
 
     pub(super) fn is_awaited_by(&self, client: ClientId) -> bool {
-        self.of_clients.contains_key(&client)
+        self.client_counts.contains_key(&client)
     }
 
     pub(super) fn add(
@@ -78,11 +78,11 @@ impl Inquiries {
         queue: Bytes,
         inquiry: Inquiry,
     ) {
-        let count = self.of_clients.entry(client).or_default();
+        let count = self.client_counts.entry(client).or_default();
         *count += 1;
-        let is_greedy =
+        let is_over_client_limit =
             matches!(inquiry, Inquiry::Cancel(_)) && *count > MAX_CANCELLATIONS_OF_CLIENT;
-        let open = Open {
+        let open = OpenInquiry {
             client,
             id,
             queue,
@@ -94,7 +94,7 @@ impl Inquiries {
         };
         if context.is_for_hub(&open.queue) {
             self.end(context, open, Err(InquiryError::AtEdge));
-        } else if is_greedy || self.open.len() >= MAX_OPEN {
+        } else if is_over_client_limit || self.open.len() >= MAX_OPEN {
             self.end(context, open, Err(InquiryError::Full));
         } else {
             context.start_ticking();
@@ -152,17 +152,18 @@ impl Inquiries {
     /// task.
     pub(super) fn check(&mut self, context: &mut Context) {
         invariant("each open inquiry counts for its client", || {
-            self.of_clients.values().sum::<usize>() == self.open.len()
+            self.client_counts.values().sum::<usize>() == self.open.len()
         });
         let now = context.now;
-        let is_late = |it: &Open| it.since + INQUIRY_TIMEOUT <= now;
+        let is_late = |it: &OpenInquiry| it.since + INQUIRY_TIMEOUT <= now;
         let is_gone = |node: &Instance| !context.mesh.is_live(*node);
-        let is_due = |it: &Open| is_late(it) || it.asked.is_empty() || it.asked.iter().any(is_gone);
+        let is_due =
+            |it: &OpenInquiry| is_late(it) || it.asked.is_empty() || it.asked.iter().any(is_gone);
         let due: Vec<_> = self
             .open
             .iter()
-            .filter(|it| is_due(it.1))
-            .map(|it| *it.0)
+            .filter(|(_, open)| is_due(open))
+            .map(|(ticket, _)| *ticket)
             .collect();
         for open in due
             .iter()
@@ -177,7 +178,7 @@ impl Inquiries {
         }
     }
 
-    fn ask(&mut self, context: &mut Context, mut open: Open, round: Round) {
+    fn ask(&mut self, context: &mut Context, mut open: OpenInquiry, round: Round) {
         let mesh = &context.mesh;
         let owner = context.owner_of(&open.queue);
 
@@ -223,12 +224,17 @@ impl Inquiries {
         self.open.insert(self.last_ticket, open);
     }
 
-    fn end(&mut self, context: &mut Context, open: Open, result: Result<Verdict, InquiryError>) {
-        let Open { client, id, .. } = open;
-        match self.of_clients.get_mut(&client) {
+    fn end(
+        &mut self,
+        context: &mut Context,
+        open: OpenInquiry,
+        result: Result<Verdict, InquiryError>,
+    ) {
+        let OpenInquiry { client, id, .. } = open;
+        match self.client_counts.get_mut(&client) {
             Some(count @ 2..) => *count -= 1,
             _ => {
-                self.of_clients.remove(&client);
+                self.client_counts.remove(&client);
             }
         }
         let answer = match open.inquiry {

@@ -93,8 +93,8 @@ impl Queues {
     /// could take it.
     pub(crate) fn has_marked(&self) -> bool {
         let mesh = &self.context.mesh;
-        let is_in_vain = mesh.live().is_empty() && !mesh.stops_on_disk();
-        !is_in_vain && self.pushes.marked().next().is_some()
+        let can_commit = !mesh.live().is_empty() || mesh.stops_on_disk();
+        can_commit && self.pushes.marked().next().is_some()
     }
 
     /// The PUSH sockets whose uncommitted tasks hold up the drain of this node.

@@ -180,7 +180,11 @@ impl Queues {
     /// Whether the commands up to the number `change` have reached the replica and the disks, and
     /// all nodes that answer know of them.
     pub fn is_confirmed(&self, queue: &[u8], change: u64) -> bool {
-        self.is_acked(queue, change) && self.context.notices.is_told(queue, ChangeSeq(change))
+        self.is_acked(queue, change)
+            && self
+                .context
+                .notices
+                .is_witnessed_by_all(queue, ChangeSeq(change))
     }
 
     /// The first `max` tasks of a queue that wait for a worker or for the end of a delay.

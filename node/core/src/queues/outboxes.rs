@@ -79,7 +79,7 @@ impl Queues {
             .into_iter()
             .flat_map(move |it| it.store.after(Order::from_key(after)));
         tasks
-            .filter(|it| it.1.state() != State::Dead)
+            .filter(|(_, task)| task.state() != State::Dead)
             .map(|(id, task)| {
                 let delay_ms = match task.state() {
                     State::Delayed(at) => millis_until(at, self.context.now),
@@ -108,15 +108,17 @@ impl Queues {
 
     /// Whether a group is so full that it would refuse a message whose publisher asks for an ack.
     pub(crate) fn is_group_full(&self, queue: &[u8]) -> bool {
-        self.pushes.is_group_full(&self.context, queue, true)
+        let is_acked = true;
+        self.pushes.is_group_full(&self.context, queue, is_acked)
     }
 
     /// Adds messages from an edge's outbox to their groups. Unlike with [`Self::handle_grouped`], a
     /// full group does not drop them: they wait for room.
     pub(crate) fn handle_patient(&mut self, messages: &[Grouped], now: Time) {
         self.enter(now);
+        let waits_for_room = true;
         self.pushes
-            .handle_grouped(&mut self.context, messages, true);
+            .handle_grouped(&mut self.context, messages, waits_for_room);
         self.dispatch_local();
     }
 
@@ -175,9 +177,10 @@ impl Queues {
             standing: Standing::Ready,
             body: body.into(),
         })]);
-        piece
-            .notes
-            .extend((!delay.is_zero()).then_some((id, Note::Delay(delay.as_millis() as u64))));
+        if !delay.is_zero() {
+            let note = Note::Delay(delay.as_millis() as u64);
+            piece.notes.push((id, note));
+        }
         self.owner.add_own(&mut self.context, queue, piece);
         self.dispatch_local();
     }

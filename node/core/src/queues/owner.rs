@@ -66,7 +66,7 @@ pub(crate) struct QueueOwner {
     unconfirmed: Unconfirmed,
     /// The queue for which this node last asked a former owner to send more pieces of a hand-off.
     /// The next request is for a queue after this one, so that the queues take turns.
-    asked: Bytes,
+    last_asked_queue: Bytes,
 }
 
 impl QueueOwner {
@@ -79,7 +79,7 @@ impl QueueOwner {
             presence: Presence::default(),
             moves: Moves::default(),
             unconfirmed: Unconfirmed::default(),
-            asked: Bytes::new(),
+            last_asked_queue: Bytes::new(),
         }
     }
 
@@ -120,8 +120,10 @@ impl QueueOwner {
         self.queues
             .all()
             .values()
-            .map(|it| (it.tasks_beside(me), it.moved_tasks()))
-            .map(|(all, moved)| all.saturating_sub(moved).max(all.min(1)))
+            .map(|owned| {
+                let total = owned.tasks_except_pushes_of(me);
+                total.saturating_sub(owned.moved_tasks()).max(total.min(1))
+            })
             .sum()
     }
 
@@ -248,8 +250,8 @@ impl QueueOwner {
     }
 
     pub(super) fn mark_all(&mut self, context: &mut Context) {
-        for (_, it) in self.queues.iter_mut() {
-            it.mark_all(context);
+        for (_, owned) in self.queues.iter_mut() {
+            owned.mark_all(context);
         }
     }
 
@@ -285,7 +287,8 @@ impl QueueOwner {
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.check(context);
             }
-            self.drop_abandoned(context, &queue, victim.as_ref() == Some(&queue));
+            let needs_room = victim.as_ref() == Some(&queue);
+            self.drop_abandoned(context, &queue, needs_room);
             self.advance(context, &queue);
             self.ask_deferred(context, &queue);
             self.report_full_group(context, &queue);
@@ -316,8 +319,10 @@ impl QueueOwner {
     /// if one notification is lost or outdated.
     fn report_full_group(&self, context: &mut Context, queue: &Bytes) {
         let has_publishers = queue.starts_with(GROUP) || queue == MESSAGES_OUTBOX;
-        let owned = self.queues.get(queue).filter(|_| has_publishers);
-        if let Some(owned) = owned.filter(|it| it.has_uncommitted()) {
+        if has_publishers
+            && let Some(owned) = self.queues.get(queue)
+            && owned.has_uncommitted()
+        {
             let capacity = self.admission.capacity_of(context, &self.queues, queue);
             if capacity.is_full(owned.store()) {
                 owned.report_full(context);
@@ -347,19 +352,19 @@ impl QueueOwner {
         if needs_room {
             self.admission.note_eviction(context, &self.queues);
         }
-        let mut gone = Vec::new();
+        let mut removed = Vec::new();
         for (fallback, tasks) in review.next(context, &self.queues, queue) {
             match fallback {
                 // A move would deliver the messages of a paused queue.
                 Some(_) if self.queues.all()[queue].is_paused() => {}
                 Some(fallback) => {
                     self.copy_to_sibling(context, queue, &fallback, &tasks);
-                    gone.extend(tasks);
+                    removed.extend(tasks);
                 }
                 None => {
                     let groups = &mut self.groups;
                     let queues = &self.queues;
-                    gone.extend(groups.give_up(context, queues, queue, tasks, &mut review));
+                    removed.extend(groups.give_up(context, queues, queue, tasks, &mut review));
                 }
             }
         }
@@ -367,8 +372,8 @@ impl QueueOwner {
         // Remove the moved messages from this queue only now, after they have entered the group's
         // other queues. In this order, the replica's node has each message at all times.
         if let Some(owned) = self.queues.get_mut(queue) {
-            owned.forget(context, &gone);
-            if !gone.is_empty() {
+            owned.forget(context, &removed);
+            if !removed.is_empty() {
                 review.change = owned.feeds().last_change();
             }
             self.groups.end_review(context, owned, review);

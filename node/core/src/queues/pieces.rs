@@ -28,7 +28,7 @@ impl Queues {
         let [items, bytes] = [tasks, bytes].map(|it| it.min(1 << 40) as usize);
         self.owner
             .expect_copy(&mut self.context, from, queue, Amount { items, bytes });
-        self.tell_held(from, queue);
+        self.send_held(from, queue);
     }
 
     /// A former owner says whether it has sent all due tasks of a queue. The rest of its hand-off
@@ -50,7 +50,7 @@ impl Queues {
         last: bool,
         mut piece: Piece,
     ) {
-        let Some(stored) = self.complete(queue, &mut piece) else {
+        let Some(stored) = self.fill_in_bodies(queue, &mut piece) else {
             return;
         };
         let context = &mut self.context;
@@ -73,10 +73,10 @@ impl Queues {
         let stored = match &mut change {
             // Skip the search for these tasks' bodies in this node's other copies of the queue.
             // After its backfill, a replica gets only newly pushed tasks, which no other copy has.
-            Change::Merge(it) if it.omitted.is_empty() && self.replicas.is_complete(&key) => {
+            Change::Merge(piece) if piece.omitted.is_empty() && self.replicas.is_complete(&key) => {
                 Some(Stored::default())
             }
-            Change::Merge(piece) | Change::Backlog(piece) => self.complete(&key.queue, piece),
+            Change::Merge(piece) | Change::Backlog(piece) => self.fill_in_bodies(&key.queue, piece),
             _ => Some(Stored::default()),
         };
         let Some(stored) = stored else {
@@ -84,7 +84,7 @@ impl Queues {
         };
 
         if change == Change::Reset {
-            self.tell_held(key.node, &key.queue);
+            self.send_held(key.node, &key.queue);
         }
         let replicas = &mut self.replicas;
         self.context.with_stored(stored, |context| {
@@ -97,7 +97,7 @@ impl Queues {
 
     /// Tells node `to`, which is about to send its copy of `queue`, which tasks this node already
     /// has or knows as finished. That node can then omit their bodies.
-    fn tell_held(&mut self, to: Instance, queue: &Bytes) {
+    fn send_held(&mut self, to: Instance, queue: &Bytes) {
         let (copies, stores) = copies_of(queue, &self.owner, &self.replicas, &self.context.parked);
         let finished = copies
             .iter()
@@ -118,7 +118,7 @@ impl Queues {
     /// Fills in the task bodies that the sender has omitted from `piece`, from this node's copies
     /// of the queue. Returns which parts of the piece are already on the disk, or `None` if this
     /// node lacks an omitted body.
-    fn complete(&mut self, queue: &Bytes, piece: &mut Piece) -> Option<Stored> {
+    fn fill_in_bodies(&mut self, queue: &Bytes, piece: &mut Piece) -> Option<Stored> {
         let (copies, stores) = copies_of(queue, &self.owner, &self.replicas, &self.context.parked);
         let mut omitted = std::mem::take(&mut piece.omitted.0).into_iter().peekable();
         for (at, mut entry) in std::mem::take(&mut piece.tasks).into_iter().enumerate() {
@@ -144,13 +144,14 @@ impl Queues {
             piece.tasks.push(entry);
         }
 
-        omitted
-            .next()
-            .is_none()
-            .then(|| match self.context.journal {
-                Some(_) => Stored::of(piece, &copies, &stores, self.context.now),
-                None => Stored::default(),
-            })
+        if omitted.next().is_some() {
+            return None;
+        }
+
+        Some(match self.context.journal {
+            Some(_) => Stored::of(piece, &copies, &stores, self.context.now),
+            None => Stored::default(),
+        })
     }
 
     /// Does one step of the background work on replicas that have ended: merges promoted replicas

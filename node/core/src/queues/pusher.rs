@@ -18,7 +18,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 pub(crate) use self::acked::AckedPush;
-use self::acked::{Acked, Waiter};
+use self::acked::{Acked, RemovedWaiter, Waiter};
 use self::budget::Budget;
 pub(crate) use self::last::LastTasks;
 use self::numbers::Numbers;
@@ -187,7 +187,7 @@ impl Pushes {
         spans: &[Span],
     ) -> Option<String> {
         let mut queues = BTreeSet::new();
-        let mut wrong = None;
+        let mut error = None;
         for span in spans {
             match pushed::task(chunk, span) {
                 Ok((queue, body)) => {
@@ -196,7 +196,7 @@ impl Pushes {
                 }
                 Err(text) => {
                     self.note_refused();
-                    wrong = Some(text);
+                    error = Some(text);
                 }
             }
         }
@@ -207,7 +207,7 @@ impl Pushes {
         if self.budget.is_at_hard_limit(&context.limits) {
             context.start_ticking();
         }
-        wrong
+        error
     }
 
     /// Handles pushes that ask for an ack. Each task is either refused with an error, or sent to
@@ -216,14 +216,14 @@ impl Pushes {
         &mut self,
         context: &mut Context,
         client: ClientId,
-        all: Vec<AckedPush>,
+        pushes: Vec<AckedPush>,
     ) {
         let mut queues = Vec::new();
         let now = context.now;
         // Refuse the pushes if this node is leaving or the client has far too many uncommitted
         // tasks. Back-pressure alone is not enough, because it does not stop pushes that were
         // already read from the socket.
-        let is_edge = all.first().is_some_and(|it| it.previous.is_some());
+        let is_edge = pushes.first().is_some_and(|it| it.previous.is_some());
         let refusal = self.refusal(context, client, is_edge);
         let has_refusals = self.refusals.are_wanted_by(client);
         if !is_edge {
@@ -233,11 +233,14 @@ impl Pushes {
         // After an error, a client without notices gets errors for the rest of the batch, so that
         // its later tasks do not overtake the refused one.
         let mut may_reserve = !is_edge && refusal != Some(PushError::Leaving);
-        for push in all {
+        for push in pushes {
             let is_reserved = may_reserve && self.fits_reserve(context, client, &push);
-            let refusal = refusal.filter(|_| !is_reserved);
-            let mut is_full = || has_refusals && !self.admit(context, client, &push, is_reserved);
-            if let Some(why) = refusal.or_else(|| is_full().then_some(PushError::QueueFull)) {
+            let mut refusal = if is_reserved { None } else { refusal };
+            if refusal.is_none() && has_refusals && !self.admit(context, client, &push, is_reserved)
+            {
+                refusal = Some(PushError::QueueFull);
+            }
+            if let Some(why) = refusal {
                 may_reserve &= has_refusals;
                 fail(context, client, push.id, why);
                 continue;
@@ -256,11 +259,13 @@ impl Pushes {
             // and add no duplicate. At a full queue, a duplicate could wait until the owner has
             // forgotten the idempotency key, and would then run, too.
             if let Some(acked) = outgoing.and_then(|it| it.find(push.key)) {
-                if let Some((replaced, needs_answer)) = acked.add_waiter(waiter) {
-                    self.budget.end_wait(replaced.client);
-                    if needs_answer {
-                        fail(context, replaced.client, replaced.id, PushError::Late);
+                match acked.add_waiter(waiter) {
+                    Some(RemovedWaiter::Superseded(old)) => self.budget.end_wait(old.client),
+                    Some(RemovedWaiter::Evicted(old)) => {
+                        self.budget.end_wait(old.client);
+                        fail(context, old.client, old.id, PushError::Late);
                     }
+                    None => {}
                 }
                 continue;
             }
@@ -292,21 +297,23 @@ impl Pushes {
     /// because that would break its uplink. The node stops reading from it instead.
     fn refusal(&self, context: &Context, client: ClientId, is_edge: bool) -> Option<PushError> {
         if self.is_withdrawn {
-            Some(PushError::Leaving)
-        } else {
-            let is_full = self.budget.refuses(client, context.limits)
-                || !is_edge && self.budget.has_used_share(client, &context.limits);
-            (is_full && !self.refusals.are_wanted_by(client)).then_some(PushError::Full)
+            return Some(PushError::Leaving);
         }
+
+        let is_full = self.budget.refuses(client, context.limits)
+            || (!is_edge && self.budget.has_used_share(client, &context.limits));
+        (is_full && !self.refusals.are_wanted_by(client)).then_some(PushError::Full)
     }
 
     fn fits_reserve(&self, context: &Context, client: ClientId, push: &AckedPush) -> bool {
         let limits = &context.limits;
-        self.budget.is_at_hard_limit(limits) && {
-            let waiting = self.queues.get(&push.queue).map_or(0, |it| it.size().bytes);
-            let bytes = waiting + Push::cost_of(&push.body);
-            self.budget.fits_reserve(client, bytes, limits)
+        if !self.budget.is_at_hard_limit(limits) {
+            return false;
         }
+
+        let waiting = self.queues.get(&push.queue).map_or(0, |it| it.size().bytes);
+        let bytes = waiting + Push::cost_of(&push.body);
+        self.budget.fits_reserve(client, bytes, limits)
     }
 
     /// Whether to accept a push from a client that has asked for errors instead of back-pressure.
@@ -405,7 +412,7 @@ impl Pushes {
         self.resume_publishers(context);
     }
 
-    /// The work of each second.
+    /// Runs once a second. Checks the hard limit, and times out pushes that wait for acks.
     pub(super) fn expire(&mut self, context: &mut Context) {
         self.budget.check(context);
         self.report_late(context);

@@ -188,10 +188,11 @@ impl Replicas {
             || self.spares.is_merging(queue)
     }
 
-    /// The same for a replica whose owner has gone, and so cannot answer for these tasks.
+    /// Whether this node still has tasks of a queue in a replica whose owner has gone. That owner
+    /// cannot answer for these tasks.
     pub(super) fn has_orphan(&self, context: &Context, queue: &Bytes) -> bool {
-        let mut own = self.queues.iter().filter(|it| it.0.queue == queue);
-        own.any(|(key, it)| !context.mesh.is_live(key.node) && it.amount().items > 0)
+        let mut replicas = self.queues.iter().filter(|(key, _)| key.queue == queue);
+        replicas.any(|(key, it)| !context.mesh.is_live(key.node) && it.amount().items > 0)
             || self.spares.is_merging(queue)
     }
 
@@ -202,7 +203,7 @@ impl Replicas {
             .queues
             .iter()
             .filter(|(key, _)| !context.mesh.is_reachable(key.node));
-        let merging = self.spares.merging().map(|it| it.1);
+        let merging = self.spares.merging().map(|(_, amount)| amount);
         at_risk
             .map(|(_, it)| it.amount())
             .chain(merging)

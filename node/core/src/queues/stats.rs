@@ -260,7 +260,8 @@ impl Queues {
 
     /// The dead letters of a queue, oldest first, `max` at most.
     pub fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
-        self.find_dead_tasks(name, "", 0..max, self.context.now).0
+        let (tasks, _) = self.find_dead_tasks(name, "", 0..max, self.context.now);
+        tasks
     }
 
     /// The dead letters of a queue whose reason contains a text, oldest first. Returns those in a
@@ -299,11 +300,21 @@ impl Queues {
         let mut stats = self.owner.stats();
         stats.workers = self.workers.len();
         let merging = self.replicas.spares().merging();
-        for queue in merging.map(|it| it.0).collect::<BTreeSet<_>>() {
-            let owned = self.owner.queue(&self.context, queue);
-            stats.queues += usize::from(owned.is_none());
-            let is_counted = owned.is_some_and(|it| !matches!(it.replica, Some((_, true))));
-            stats.unreplicated += usize::from(!is_counted);
+        for queue in merging.map(|(queue, _)| queue).collect::<BTreeSet<_>>() {
+            match self.owner.queue(&self.context, queue) {
+                None => {
+                    stats.queues += 1;
+                    stats.unreplicated += 1;
+                }
+                // The owner has already counted the queues without a complete replica.
+                Some(owned) => {
+                    let has_complete_replica =
+                        owned.replica.is_some_and(|(_, is_complete)| is_complete);
+                    if has_complete_replica {
+                        stats.unreplicated += 1;
+                    }
+                }
+            }
         }
         stats.limit_bytes = self.context.limits.all_bytes;
         stats.counts.add(self.context.drops.counts());
@@ -333,19 +344,19 @@ impl Queues {
     pub(crate) fn tables(&self) -> Vec<Usage> {
         let context = &self.context;
         let limits = &self.context.limits;
-        let witnessed = context.witnessed.copies().map(|it| it.1);
+        let witnessed = context.witnessed.copies().map(|(_, copy)| copy);
         let finished = self
             .copies()
             .chain(witnessed)
             .map(QueueCopy::finished_bytes)
             .sum();
-        let most_finished = context.budgets.ranges() * RANGE_BYTES;
-        let most_replicated = limits.all_bytes.saturating_add(limits.all_dead_bytes);
+        let max_finished = context.budgets.ranges() * RANGE_BYTES;
+        let max_replicated = limits.all_bytes.saturating_add(limits.all_dead_bytes);
         let mut tables = vec![
-            Usage::new("finished_ids", finished, most_finished),
-            Usage::new("replicas", self.replicas.bytes(), most_replicated),
+            Usage::new("finished_ids", finished, max_finished),
+            Usage::new("replicas", self.replicas.bytes(), max_replicated),
         ];
-        let large = |most| Usage::new("large_tasks", self.owner.oversized_bytes(), most);
+        let large = |limit| Usage::new("large_tasks", self.owner.oversized_bytes(), limit);
         tables.extend(context.budgets.large_task_bytes().map(large));
         tables.extend(self.pushes.tables(limits.uncommitted_bytes));
         tables

@@ -43,7 +43,7 @@ impl Queues {
 
     /// Passes the commands on to the queues that have another owner than in the `former` ring. This
     /// is an ordinary hand-off, so an owner that was away waits for it.
-    pub(super) fn testify(&mut self, former: &Ring) {
+    pub(super) fn hand_off_witnessed(&mut self, former: &Ring) {
         let context = &mut self.context;
         if context.mesh.is_draining() {
             return;
@@ -52,7 +52,10 @@ impl Queues {
             let owner = former.owner(Partition::of_topic(queue));
             owner != Some(context.me) && owner != Some(context.owner_of(queue))
         };
-        let moved = context.witnessed.copies().filter(|it| has_moved(it.0));
+        let moved = context
+            .witnessed
+            .copies()
+            .filter(|(queue, _)| has_moved(queue));
         let ids = moved.map(|(queue, it)| (queue.clone(), it.finished.export(context.now)));
         for (queue, lists) in Vec::from_iter(ids) {
             self.owner.merge_finished(context, &queue, lists.concat());
@@ -65,8 +68,8 @@ impl Queues {
         if context.witnessed.is_empty() {
             return;
         }
-        let most = context.budgets.witnessed_ranges();
-        for queue in context.witnessed.forget_old(most, context.now) {
+        let max_ranges = context.budgets.witnessed_ranges();
+        for queue in context.witnessed.forget_old(max_ranges, context.now) {
             context.note_dropped(&queue);
         }
         for queue in context.witnessed.take_checks(context.now) {

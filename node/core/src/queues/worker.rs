@@ -168,7 +168,7 @@ impl Workers {
     /// Handles a message that peer `to` had not acked when it went away. If the message reports
     /// tasks as done or failed, keeps that report for the queue's next owner.
     pub(super) fn note_lost(&mut self, context: &mut Context, to: Instance, message: &Message) {
-        self.reports.take_back(context, to, message);
+        self.reports.requeue_done(context, to, message);
         context.stranded.keep(message);
     }
 
@@ -221,11 +221,12 @@ impl Workers {
         tasks: Vec<Carried>,
     ) {
         let is_closed = self.is_closed(client, &queue);
-        let worker = self
-            .clients
-            .get_mut(&client)
-            .and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
-        let Some(worker) = worker.filter(|_| !is_closed) else {
+        let mut worker = self.clients.get_mut(&client);
+        let is_admitted = match &mut worker {
+            Some(worker) => worker.admit(context, from, &queue, seq),
+            None => false,
+        };
+        let Some(worker) = worker.filter(|_| is_admitted && !is_closed) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, WorkerKey::new(from, queue, client), tasks, unseen);
@@ -237,7 +238,7 @@ impl Workers {
         };
 
         let mut wakes = false;
-        let is_in_doubt = context.mesh.is_apart_from(from) || context.is_succeeded(from, &queue);
+        let is_in_doubt = context.mesh.is_apart_from(from) || context.is_superseded(from, &queue);
         for mut task in tasks {
             if is_in_doubt {
                 task.mark();
@@ -304,7 +305,7 @@ impl Workers {
         id: &[u8],
         outcome: Outcome,
     ) {
-        let client = reporter.at.1;
+        let (_, client) = reporter.at;
         if id == b"$zmesh.error" {
             // The worker mistook an error for a task. Do not answer: another error could loop.
             return;
@@ -315,7 +316,7 @@ impl Workers {
             return self.refuse(context, client, text);
         };
         if !self.apply_report(context, client, task, &outcome) {
-            self.end_elsewhere(context, reporter, task, outcome);
+            self.forward_report(context, reporter, task, outcome);
         }
     }
 
@@ -355,9 +356,10 @@ impl Workers {
             }
             _ => self.end(context, client, task.id, Failure::of(outcome)),
         };
-        number
-            .inspect(|it| self.note_progress(context, client, *it))
-            .is_some()
+        if let Some(number) = number {
+            self.note_progress(context, client, number);
+        }
+        number.is_some()
     }
 
     /// Removes a done or failed task from a client, and tells the queue's owner. If the client had
@@ -396,8 +398,9 @@ impl Workers {
     /// Restarts the timeouts of a client's tasks, from the one that arrived as `number` onwards,
     /// because the client has made progress. The queues' owners are told now or at a later tick.
     fn note_progress(&mut self, context: &mut Context, client: ClientId, number: ArrivalSeq) {
-        let worker = self.clients.get_mut(&client);
-        if worker.is_some_and(|it| it.note_progress(context, client, number)) {
+        if let Some(worker) = self.clients.get_mut(&client)
+            && worker.note_progress(context, client, number)
+        {
             self.progressed.insert(client);
             context.start_ticking();
         }
@@ -442,8 +445,8 @@ impl Workers {
             let owner = context.owner_of(&queue);
             let key = WorkerKey::new(owner, queue.clone(), client);
             self.reports.cancel_update(&key);
-            let heard = worker.credits().last_seq(&queue, owner);
-            let registration = Registration::end(queue, client, tasks.clone(), heard.0);
+            let last_seq = worker.credits().last_seq(&queue, owner);
+            let registration = Registration::end(queue, client, tasks.clone(), last_seq.0);
             self.reports.send_one(context, owner, registration);
             if !tasks.is_empty() {
                 send_failed(context, key, tasks, Failure::new(why, "its worker went"));

@@ -47,10 +47,11 @@ impl Drops {
     /// Stops reporting that a queue has dropped tasks for these `causes`, because an operator has
     /// dealt with the queue.
     pub(in crate::queues) fn acknowledge(&mut self, queue: &[u8], causes: &[DropReason]) {
-        self.recent
-            .iter_mut()
-            .filter(|it| causes.contains(it.0))
-            .for_each(|it| _ = it.1.remove(queue));
+        for (cause, queues) in &mut self.recent {
+            if causes.contains(cause) {
+                queues.remove(queue);
+            }
+        }
     }
 
     /// Counts tasks that a queue has dropped. Returns whether this adds the queue to the list of

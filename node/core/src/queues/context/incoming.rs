@@ -41,7 +41,7 @@ pub(in crate::queues) struct Progress {
 }
 
 impl Progress {
-    fn lacks_ids(&self) -> bool {
+    fn awaits_ids(&self) -> bool {
         self.precedes && !self.has_due && self.arrived.is_empty()
     }
 }
@@ -112,7 +112,11 @@ impl Incoming {
                 // a moment, because the node with the sender's replica may continue the hand-off.
                 *until = (now + AGREEMENT_TIMEOUT).min(*until);
             }
-            *node == mesh.me() || now < *until || !silent.insert(*node)
+            let is_silent = *node != mesh.me() && now >= *until;
+            if is_silent {
+                silent.insert(*node);
+            }
+            !is_silent
         });
         if silent.is_empty() {
             return Vec::new();
@@ -125,14 +129,16 @@ impl Incoming {
                 if !silent.contains(from) {
                     return true;
                 }
-                transfer.is_overdue = transfer.lacks_ids() && mesh.answers(*from) && is_own();
-                overdue.extend(transfer.is_overdue.then(|| (queue.clone(), *from)));
+                transfer.is_overdue = transfer.awaits_ids() && mesh.answers(*from) && is_own();
+                if transfer.is_overdue {
+                    overdue.push((queue.clone(), *from));
+                }
                 transfer.is_overdue
             });
             !senders.is_empty()
         });
         let until = now + HANDOFF_SILENCE_TIMEOUT;
-        let senders = overdue.iter().map(|it| (it.1, until));
+        let senders = overdue.iter().map(|(_, sender)| (*sender, until));
         self.awaited_until.extend(senders);
         overdue
     }
@@ -140,7 +146,7 @@ impl Incoming {
     /// Adds a wait for each copy that is arriving from another node.
     pub(in crate::queues) fn list_waits(&self, mesh: &Mesh, waits: &mut Vec<Wait>) {
         for (queue, senders) in &self.queues {
-            for (from, progress) in senders.iter().filter(|it| *it.0 != mesh.me()) {
+            for (from, progress) in senders.iter().filter(|(from, _)| **from != mesh.me()) {
                 let name = mesh.describe(*from);
                 let arrived = progress
                     .arrived
@@ -158,8 +164,8 @@ impl Incoming {
         self.queues
             .values()
             .flatten()
-            .filter(|(_, it)| it.is_overdue && it.lacks_ids())
-            .map(|it| *it.0)
+            .filter(|(_, progress)| progress.is_overdue && progress.awaits_ids())
+            .map(|(sender, _)| *sender)
     }
 
     pub(in crate::queues) fn contains(&self, queue: &[u8]) -> bool {
@@ -197,7 +203,7 @@ impl Incoming {
             .any(|it| !it.has_due && it.arrived.get(&id.origin) < Some(&id.number))
     }
 
-    /// Whether tasks of the queue are arriving, but only such as their senders have postponed.
+    /// Whether the queue is still arriving, but only delayed tasks and dead letters are left.
     pub(in crate::queues) fn is_postponed(&self, queue: &[u8]) -> bool {
         let senders = self.queues.get(queue);
         senders.is_some_and(|all| all.values().all(|it| it.has_due))
@@ -205,8 +211,8 @@ impl Incoming {
 
     /// Whether an arriving copy of the queue may still bring finished ids or idempotency keys.
     /// These are sent first, so they count as complete once a task of that copy has arrived.
-    pub(in crate::queues) fn lacks_ids(&self, queue: &[u8]) -> bool {
-        self.preceding(queue).any(Progress::lacks_ids)
+    pub(in crate::queues) fn awaits_ids(&self, queue: &[u8]) -> bool {
+        self.preceding(queue).any(Progress::awaits_ids)
     }
 
     /// The room that a queue keeps free for tasks that are still being handed off to this node. If
@@ -226,13 +232,11 @@ impl Incoming {
     /// Reduces the room that a queue keeps free for the tasks of arriving copies, because a merge
     /// has now `added` some of these tasks.
     pub(in crate::queues) fn note_added(&mut self, queue: &[u8], added: Amount) {
-        for it in self
-            .queues
-            .get_mut(queue)
-            .into_iter()
-            .flat_map(BTreeMap::values_mut)
-        {
-            it.reserved = it.reserved.less(added);
+        let Some(senders) = self.queues.get_mut(queue) else {
+            return;
+        };
+        for progress in senders.values_mut() {
+            progress.reserved = progress.reserved.less(added);
         }
     }
 

@@ -32,8 +32,8 @@ impl Line {
     }
 
     pub(in crate::queues) fn pop(&mut self) -> Option<Bytes> {
-        self.order
-            .pop_front()
-            .inspect(|it| _ = self.names.remove(it))
+        let queue = self.order.pop_front()?;
+        self.names.remove(&queue);
+        Some(queue)
     }
 }

@@ -30,7 +30,7 @@ pub(in crate::queues) struct Notices {
 
 #[derive(Debug)]
 struct Notice {
-    /// The queue's change that the first of its commands has made.
+    /// The change to the queue that the notice's first command has made.
     since: ChangeSeq,
     ids: Finished,
 }
@@ -44,7 +44,7 @@ struct Sent {
 
 impl Notices {
     /// Whether all nodes that answer know of the commands up to this change of a queue.
-    pub(in crate::queues) fn is_told(&self, queue: &[u8], change: ChangeSeq) -> bool {
+    pub(in crate::queues) fn is_witnessed_by_all(&self, queue: &[u8], change: ChangeSeq) -> bool {
         let sent = self.sent.get(queue).map(|it| &it.notice);
         sent.into_iter()
             .chain(self.unsent.get(queue))
@@ -54,7 +54,7 @@ impl Notices {
 
 impl Context {
     /// Tells all nodes, also this one, of the ids that a command has finished with `change`.
-    pub(in crate::queues) fn tell_all(
+    pub(in crate::queues) fn notify_witnesses(
         &mut self,
         queue: &Bytes,
         ids: &[FinishedIds],
@@ -73,7 +73,7 @@ impl Context {
 
     /// Handles an answer of any kind, because older nodes take a notice for a plain inquiry.
     /// Returns the notice's queue, or `None` if the ticket belongs to no open notice.
-    pub(in crate::queues) fn handle_noticed(
+    pub(in crate::queues) fn handle_notice_answer(
         &mut self,
         from: Instance,
         ticket: Ticket,
@@ -87,7 +87,7 @@ impl Context {
     /// Resends the notices that `peer` has not answered, because a new session has begun.
     pub(in crate::queues) fn repeat_notices(&mut self, peer: Instance) {
         let sent = self.notices.sent.iter();
-        let open = sent.filter(|it| it.1.awaited.contains(&peer));
+        let open = sent.filter(|(_, sent)| sent.awaited.contains(&peer));
         let messages = open.flat_map(|(queue, sent)| self.messages_of(queue, sent));
         for message in Vec::from_iter(messages) {
             self.send(peer, message);
@@ -139,7 +139,7 @@ impl Context {
         self.notices.sent.insert(queue.clone(), sent);
     }
 
-    /// Only the last message of a long notice has its ticket.
+    /// Splits a notice into messages. Only the last message carries the ticket.
     fn messages_of(&self, queue: &Bytes, sent: &Sent) -> Vec<Message> {
         let lists = sent.notice.ids.export(self.now);
         let count = lists.len();

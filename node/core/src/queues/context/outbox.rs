@@ -54,14 +54,15 @@ pub(in crate::queues) struct Outbox {
     /// Tasks whose deliveries were queued behind at least [`LONG_BACKLOG`] unsent messages, each
     /// with its worker's node. They are listed here, because the search for unsent deliveries reads
     /// only that many messages for each node.
-    far_back: HashMap<TaskId, Instance>,
+    deep_deliveries: HashMap<TaskId, Instance>,
 }
 
 impl Outbox {
     pub(super) fn push(&mut self, to: Instance, message: Message) {
         let waiting = self.messages.entry(to).or_default();
         if waiting.len() >= LONG_BACKLOG {
-            self.far_back.extend(given(&message).map(|id| (id, to)));
+            self.deep_deliveries
+                .extend(given(&message).map(|id| (id, to)));
         }
         waiting.push_back(message);
     }
@@ -80,7 +81,7 @@ impl Outbox {
         let live = mesh.live();
         self.messages.retain(|node, _| mesh.is_live(*node));
         self.ahead.retain(|node, _| mesh.is_live(*node));
-        self.far_back.retain(|_, node| mesh.is_live(*node));
+        self.deep_deliveries.retain(|_, node| mesh.is_live(*node));
         self.replicated.retain(|key, _| live.contains(&key.node));
         self.committed.retain(|key, _| mesh.is_live(key.node));
     }
@@ -92,8 +93,10 @@ impl Outbox {
             self.ahead
                 .entry(to)
                 .and_modify(|it| *it = it.saturating_sub(1));
-            if !self.far_back.is_empty() {
-                given(&message).for_each(|id| _ = self.far_back.remove(&id));
+            if !self.deep_deliveries.is_empty() {
+                for id in given(&message) {
+                    self.deep_deliveries.remove(&id);
+                }
             }
             return Some(message);
         }
@@ -120,12 +123,13 @@ impl Outbox {
     }
 
     pub(in crate::queues) fn may_answer_barrier(&self, to: Instance) -> bool {
-        self.ahead.get(&to) <= Some(&0) || !self.is_sending(to)
+        let ahead = self.ahead.get(&to).copied().unwrap_or(0);
+        ahead == 0 || !self.is_sending(to)
     }
 
     /// Removes and returns all waiting messages for a node.
     pub(in crate::queues) fn take_messages(&mut self, to: Instance) -> VecDeque<Message> {
-        self.far_back.retain(|_, node| *node != to);
+        self.deep_deliveries.retain(|_, node| *node != to);
         self.messages.remove(&to).unwrap_or_default()
     }
 
@@ -140,11 +144,14 @@ impl Outbox {
         let waiting = self
             .messages
             .iter()
-            .filter(|it| mesh.is_linked(*it.0))
-            .flat_map(|it| it.1.iter().take(LONG_BACKLOG))
+            .filter(|(node, _)| mesh.is_linked(**node))
+            .flat_map(|(_, messages)| messages.iter().take(LONG_BACKLOG))
             .flat_map(given);
-        let far_back = self.far_back.iter().filter(|it| mesh.is_linked(*it.1));
-        let waiting = waiting.chain(far_back.map(|it| *it.0));
+        let deep_deliveries = self
+            .deep_deliveries
+            .iter()
+            .filter(|(_, node)| mesh.is_linked(**node));
+        let waiting = waiting.chain(deep_deliveries.map(|(id, _)| *id));
         self.in_transit = unacked.flat_map(given).chain(waiting).collect();
     }
 
@@ -187,7 +194,11 @@ fn given(message: &Message) -> impl Iterator<Item = TaskId> {
 
 fn take_ack<N>(acks: &mut Acks<N>, to: Instance) -> Option<(Bytes, N)> {
     let (key, _) = acks.range(PeerQueue::new(to, Bytes::new())..).next()?;
-    let key = (key.node == to).then(|| key.clone())?;
+    if key.node != to {
+        return None;
+    }
+
+    let key = key.clone();
     let number = acks.remove(&key)?;
     Some((key.queue, number))
 }

@@ -79,6 +79,8 @@ impl Steps {
         if self.is_spent() {
             return None;
         }
-        self.waiting.pop().inspect(|_| self.spend_visit())
+        let queue = self.waiting.pop()?;
+        self.spend_visit();
+        Some(queue)
     }
 }

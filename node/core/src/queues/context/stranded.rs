@@ -26,7 +26,7 @@ impl Stranded {
                 self.failed.extend(tasks);
                 queue
             }
-            // It precedes the failure of a job, and shows that the job is reserved for this worker.
+            // This message precedes a job's failure, and shows that the job is this worker's.
             Message::Job(Job::Holding { queue, .. }) => queue,
             _ => return,
         };

@@ -75,7 +75,7 @@ impl Windows {
     pub(in crate::queues) fn admits(&mut self, route: Route, queue: &Bytes) -> bool {
         let has_turn = self
             .turn
-            .take_if(|it| (it.0, &it.1) == (route, queue))
+            .take_if(|(turn_route, turn_queue)| *turn_route == route && turn_queue == queue)
             .is_some();
         let window = self.window(route);
         let admits = has_turn || window.used < window.size && window.waiting.is_empty();
@@ -93,7 +93,7 @@ impl Windows {
         if self.turn.is_none() && !self.routes.is_empty() {
             self.routes.retain(|_, it| it.used > 0);
         }
-        self.turn.as_ref().map(|it| it.1.clone())
+        self.turn.as_ref().map(|(_, queue)| queue.clone())
     }
 
     /// Takes room in a window for a piece that is being sent.
@@ -110,11 +110,11 @@ impl Windows {
     /// and shrinks if it came slowly.
     pub(in crate::queues) fn ack(&mut self, permit: Permit, now: Time) {
         let max = self.max_bytes;
-        let time = now.saturating_sub(permit.sent_at);
+        let round_trip = now.saturating_sub(permit.sent_at);
         let window = self.window(permit.route);
-        window.fastest = window.fastest.min(time);
+        window.fastest = window.fastest.min(round_trip);
         window.acked_at = now;
-        window.size = if time <= 2 * window.fastest + WINDOW_TARGET_DELAY {
+        window.size = if round_trip <= 2 * window.fastest + WINDOW_TARGET_DELAY {
             (window.size + permit.weight.div_ceil(2)).min(max)
         } else {
             window

@@ -14,7 +14,7 @@ use crate::queues::timers::{FIRST_PAUSE_CHECK_AFTER, PAUSE_CHECK_EVERY};
 use crate::wire::queues::FinishedIds;
 
 /// For how many queues a node is a witness at most. The oldest commands are forgotten first.
-const MOST_QUEUES: usize = 1000;
+const MAX_QUEUES: usize = 1000;
 
 /// **Invariant:** each copy has no tasks, and has a command to pause or resume. That marks its
 /// rows on the disk, and its expiry ends the copy.
@@ -87,33 +87,34 @@ impl Witnessed {
     /// The queues whose owners must now be asked whether they are still paused. This node may have
     /// missed the resume, which the mesh forgets after a week.
     pub(in crate::queues) fn take_checks(&mut self, now: Time) -> Vec<Bytes> {
-        if now < *self.next_check.get_or_insert(now + FIRST_PAUSE_CHECK_AFTER) {
+        let next_check = *self.next_check.get_or_insert(now + FIRST_PAUSE_CHECK_AFTER);
+        if now < next_check {
             return Vec::new();
         }
         self.next_check = Some(now + PAUSE_CHECK_EVERY);
         self.queues
             .iter()
-            .filter(|it| it.1.finished.is_paused())
-            .map(|it| it.0.clone())
+            .filter(|(_, copy)| copy.finished.is_paused())
+            .map(|(queue, _)| queue.clone())
             .collect()
     }
 
     /// Forgets what has expired, or exceeds the limits. Returns the queues that it has dropped.
-    pub(in crate::queues) fn forget_old(&mut self, most_ranges: usize, now: Time) -> Vec<Bytes> {
+    pub(in crate::queues) fn forget_old(&mut self, max_ranges: usize, now: Time) -> Vec<Bytes> {
         let mut by_age: Vec<_> = self
             .queues
             .iter()
             .map(|(queue, it)| (it.finished.age(now), queue))
             .collect();
-        let excess = by_age.len().saturating_sub(MOST_QUEUES);
+        let excess = by_age.len().saturating_sub(MAX_QUEUES);
         if excess > 0 {
             by_age.sort_unstable();
         }
         let oldest = by_age.iter().rev().take(excess);
-        let mut dropped: Vec<_> = oldest.map(|it| it.1.clone()).collect();
+        let mut dropped: Vec<_> = oldest.map(|&(_, queue)| queue.clone()).collect();
 
         let copies = self.queues.iter_mut();
-        dropped.extend(QueueCopy::limit_commands(copies, most_ranges, now));
+        dropped.extend(QueueCopy::limit_commands(copies, max_ranges, now));
         for queue in &dropped {
             self.queues.remove(queue);
         }

@@ -30,7 +30,7 @@ const MAX_TASKS: usize = 64;
 /// During a network partition, a node retains expired idempotency keys, but only while it has at
 /// most this many keys. The limit is needed, because a host that is lost for good looks like a
 /// partition that never ends.
-pub(super) const MOST_HELD: usize = 100_000;
+pub(super) const MAX_HELD_KEYS: usize = 100_000;
 
 /// How many expired idempotency keys a queue removes from memory at a time. Expired keys that still
 /// await removal do not make a new message a duplicate.
@@ -123,7 +123,8 @@ impl Deduplication {
         // node may have capped the age there, so the real age is unknown.
         let is_unknown = [KEY_LIFETIME, MESSAGE_ID_CLOCK_OFFSET]
             .contains(&(now + MESSAGE_ID_CLOCK_OFFSET - created));
-        if is_old(created) && now >= self.held_until || is_unknown {
+        let is_forgotten = is_old(created) && now >= self.held_until;
+        if is_forgotten || is_unknown {
             return;
         }
 
@@ -152,8 +153,9 @@ impl Deduplication {
                 id.tasks.push(*task);
             }
         }
-        self.shared
-            .extend((id.tasks.len() > 1).then_some(other.key));
+        if id.tasks.len() > 1 {
+            self.shared.insert(other.key);
+        }
     }
 
     /// Exports an idempotency key with its age and the ids of its tasks, for another copy of the

@@ -95,9 +95,8 @@ impl Finished {
                     self.switch = self.switch.max(Some(Switch::new(*last, expires_at)))
                 }
                 origin => {
-                    _ = self
-                        .ids
-                        .insert(Instance(origin), *first..=*last, expires_at)
+                    self.ids
+                        .insert(Instance(origin), *first..=*last, expires_at);
                 }
             }
         }
@@ -116,17 +115,22 @@ impl Finished {
 
     /// Exports all finished ids, in lists that each fit into one message.
     pub(in crate::queues) fn export(&self, now: Time) -> Vec<Vec<FinishedIds>> {
-        let first = (!self.is_empty()).then(|| self.export_from(LOWEST_ID, BATCH, now));
-        let lists = std::iter::successors(first, |it| Some(self.export_from(it.1?, BATCH, now)));
-        lists.map(|it| it.0).collect()
+        let mut lists = Vec::new();
+        let mut next = (!self.is_empty()).then_some(LOWEST_ID);
+        while let Some(from) = next {
+            let (list, rest) = self.export_from(from, BATCH, now);
+            lists.push(list);
+            next = rest;
+        }
+        lists
     }
 
-    /// Exports at most `most` ranges of finished ids, starting at the given id. Also returns the id
-    /// at which the next call must start, if ranges remain.
+    /// Exports at most `max_ranges` ranges of finished ids, starting at the given id. Also returns
+    /// the id at which the next call must start, if ranges remain.
     pub(super) fn export_from(
         &self,
         TaskId { origin, number }: TaskId,
-        most: usize,
+        max_ranges: usize,
         now: Time,
     ) -> (Vec<FinishedIds>, Option<TaskId>) {
         let switch = self.switch.filter(|_| origin == PauseCommand::ORIGIN);
@@ -135,7 +139,7 @@ impl Finished {
             .into_iter()
             .collect();
         let mut ranges = self.ids.from((Instance(origin), number));
-        for range in ranges.by_ref().take(most) {
+        for range in ranges.by_ref().take(max_ranges) {
             let origin = range.origin.0;
             let expires_at = range.used_at;
             let numbers = range.numbers.into_inner();

@@ -20,15 +20,22 @@ impl Former {
     /// Takes all tasks out of a replica's `copy` and sets them aside, because the owner begins to
     /// send the whole queue again.
     pub(in crate::queues) fn take_from(&mut self, copy: &mut QueueCopy) {
-        self.0
-            .extend(Some(std::mem::take(&mut copy.store)).filter(|it| it.len() > 0));
+        let store = std::mem::take(&mut copy.store);
+        if store.len() > 0 {
+            self.0.push(store);
+        }
     }
 
     /// If a replica's `copy` has no tasks, gives it back the tasks that were last set aside at a
     /// reset of the replica. Returns whether any tasks were moved.
     pub(in crate::queues) fn refill(&mut self, copy: &mut QueueCopy) -> bool {
-        let store = self.0.pop_if(|_| copy.store.len() == 0);
-        store.map(|it| copy.store = it).is_some()
+        if copy.store.len() == 0
+            && let Some(store) = self.0.pop()
+        {
+            copy.store = store;
+            return true;
+        }
+        false
     }
 
     pub(in crate::queues) fn remove(&mut self, tasks: impl Iterator<Item = TaskId> + Clone) {

@@ -63,7 +63,10 @@ impl<V: Copy> Index<V> {
         };
         let new = |entries| Chunk { high, entries };
         match (!chunks.is_empty()).then(|| find(chunks, id.number)) {
-            Some((chunk, Ok(at))) => return chunks[chunk].entries[at] = entry,
+            Some((chunk, Ok(at))) => {
+                chunks[chunk].entries[at] = entry;
+                return;
+            }
             Some((chunk, Err(at))) if at == CHUNK || chunks[chunk].high != high => {
                 chunks.insert(chunk + at.min(1), new([entry].into()));
             }
@@ -85,12 +88,12 @@ impl<V: Copy> Index<V> {
 
     pub(super) fn remove(&mut self, id: TaskId) -> Option<V> {
         let chunks = self.origins.get_mut(&id.origin)?;
-        let (number, at) = find(chunks, id.number);
-        let chunk = &mut chunks[number].entries;
+        let (index, at) = find(chunks, id.number);
+        let chunk = &mut chunks[index].entries;
         let value = chunk.remove(at.ok()?)?.value;
         self.len -= 1;
         if chunk.is_empty() {
-            chunks.remove(number);
+            chunks.remove(index);
             chunks.shrink();
         } else if chunk.len() * 16 <= chunk.capacity() {
             chunk.shrink_to_fit();

@@ -21,10 +21,17 @@ pub(in crate::queues) struct TaskNotes {
     pub(in crate::queues) is_suspect: bool,
     pub(in crate::queues) free_mark: u8,
     pub(in crate::queues) retries: u8,
-    /// When this node learned that the task's worker reports progress, and for how long the worker
-    /// had been reporting by then.
-    running: Option<(Time, Time)>,
+    running: Option<Running>,
     expired_below: u8,
+}
+
+/// For how long a task's worker has been reporting progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Running {
+    /// When this node learned that the worker reports progress.
+    noted_at: Time,
+    /// For how long the worker had been reporting by then.
+    elapsed: Time,
 }
 
 impl TaskNotes {
@@ -48,7 +55,7 @@ impl TaskNotes {
     /// The time since the task's worker first reported progress, if it has.
     pub(in crate::queues) fn running_for(self, now: Time) -> Option<Time> {
         self.running
-            .map(|(at, before)| before + now.saturating_sub(at))
+            .map(|it| it.elapsed + now.saturating_sub(it.noted_at))
     }
 
     /// Whether the task's delivery with the number `mark` has ended, because it or a later delivery
@@ -71,10 +78,16 @@ impl Notes {
             Note::Progress(mark) if mark == notes.progress => {}
             Note::Progress(mark) => {
                 notes.progress = mark;
-                notes.running = mark.map(|_| (now, Time::ZERO));
+                notes.running = mark.map(|_| Running {
+                    noted_at: now,
+                    elapsed: Time::ZERO,
+                });
             }
             Note::Running(ms) => {
-                notes.running = notes.progress.map(|_| (now, Time::from_millis(ms)))
+                notes.running = notes.progress.map(|_| Running {
+                    noted_at: now,
+                    elapsed: Time::from_millis(ms),
+                });
             }
             Note::ExpiredBelow(mark) => notes.expired_below = mark,
             Note::Suspect => notes.is_suspect = true,

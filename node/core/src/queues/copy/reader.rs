@@ -161,11 +161,13 @@ impl Reader {
 
     /// The tasks that the reader has already read.
     pub(in crate::queues) fn behind(&self, store: &Store) -> impl Iterator<Item = TaskId> {
-        let merged = store.iter().take_while(|it| it.1.order <= self.merged);
+        let merged = store
+            .iter()
+            .take_while(|(_, task)| task.order <= self.merged);
         let pushed = store
             .after(Order::PUSHED_START)
-            .take_while(|it| it.1.order <= self.pushed);
-        merged.chain(pushed).map(|it| it.0)
+            .take_while(|(_, task)| task.order <= self.pushed);
+        merged.chain(pushed).map(|(id, _)| id)
     }
 
     /// The tasks that the reader has yet to read, in order.
@@ -174,15 +176,18 @@ impl Reader {
         store: &'a Store,
     ) -> impl Iterator<Item = (TaskId, &'a Task)> + use<'a> {
         let until = self.until;
-        let is_within = move |it: &(TaskId, &Task)| until.is_none_or(|end| it.1.position() <= end);
-        let merged = store.after(self.merged).take_while(|it| it.1.is_merged());
+        let is_within =
+            move |(_, task): &(TaskId, &Task)| until.is_none_or(|end| task.position() <= end);
+        let merged = store
+            .after(self.merged)
+            .take_while(|(_, task)| task.is_merged());
         let pushed = store.after(self.pushed).take_while(is_within);
         merged.take_while(is_within).chain(pushed)
     }
 
     /// Whether the finished ids are read, and the next piece begins with a task that `held` lacks.
     pub(in crate::queues) fn brings_new(&self, next: Option<(TaskId, &Task)>, held: &Held) -> bool {
-        self.finished.is_none() && next.is_some_and(|it| !held.contains(it.0))
+        self.finished.is_none() && next.is_some_and(|(id, _)| !held.contains(id))
     }
 
     /// Reads the next piece of `copy`, of about `bytes`. The piece exceeds that size by at most one
@@ -191,7 +196,7 @@ impl Reader {
         self.read_except(copy, bytes, |_| false, now)
     }
 
-    /// The same without the tasks that the caller `skips`. These count as read.
+    /// Like [`Self::read`], but leaves out the tasks that the caller `skips`. These count as read.
     pub(in crate::queues) fn read_except(
         &mut self,
         copy: &QueueCopy,
@@ -203,8 +208,8 @@ impl Reader {
         let mut amount = Amount::default();
         let mut weight = 0;
         if let Some(from) = self.finished {
-            let most = bytes.div_ceil(RANGE_BYTES);
-            (piece.finished, self.finished) = copy.finished.export_from(from, most, now);
+            let max_ranges = bytes.div_ceil(RANGE_BYTES);
+            (piece.finished, self.finished) = copy.finished.export_from(from, max_ranges, now);
             weight += piece
                 .finished
                 .iter()
@@ -222,11 +227,11 @@ impl Reader {
         }
         let mut tasks = self.ahead(&copy.store).peekable();
         while let Some((id, task)) = tasks.next_if(|_| weight < bytes) {
-            *if task.is_merged() {
-                &mut self.merged
+            if task.is_merged() {
+                self.merged = task.order;
             } else {
-                &mut self.pushed
-            } = task.order;
+                self.pushed = task.order;
+            }
             if skips(id) {
                 weight += SKIPPED_BYTES;
                 continue;

@@ -68,17 +68,17 @@ pub(in crate::queues) struct Store {
 }
 
 impl Store {
-    /// Continues to build the index of a group's messages by topic. Adds up to `most` messages, and
+    /// Continues to build the index of a group's messages by topic. Adds up to `max` messages, and
     /// returns how many. Once the index is complete, new messages enter it at once.
-    pub(in crate::queues) fn index_topics(&mut self, most: usize) -> usize {
+    pub(in crate::queues) fn index_topics(&mut self, max: usize) -> usize {
         let topics = self.topics.get_or_insert_default();
         let mut count = 0;
-        for task in self.tasks.from(self.indexed.next()).take(most) {
+        for task in self.tasks.from(self.indexed.next()).take(max) {
             topics.change(task, State::Uncommitted, task.state());
             self.indexed = task.order;
             count += 1;
         }
-        if count < most {
+        if count < max {
             self.indexed = Order::MAX;
         }
         count
@@ -122,14 +122,14 @@ impl Store {
         self.fresh.len() + self.redelivered.len() > 0
     }
 
-    /// Makes up to `most` failed or delayed tasks ready whose time has come. Returns how many.
-    pub(in crate::queues) fn end_pauses(&mut self, most: usize, now: Time) -> usize {
-        for count in 0..most {
+    /// Makes up to `max` failed or delayed tasks ready whose time has come. Returns how many.
+    pub(in crate::queues) fn end_pauses(&mut self, max: usize, now: Time) -> usize {
+        for count in 0..max {
             let later = self
                 .later
                 .first()
-                .filter(|it| it.0 <= now.max(self.later_until));
-            let delayed = self.delayed.first().filter(|it| it.0 <= now);
+                .filter(|(at, _)| *at <= now.max(self.later_until));
+            let delayed = self.delayed.first().filter(|(at, _)| *at <= now);
             let Some(&(_, id)) = later.or(delayed) else {
                 self.later_until = Time::ZERO;
                 return count;
@@ -140,22 +140,20 @@ impl Store {
             self.set(id, State::Ready);
             self.note_due(id, now);
         }
-        most
+        max
     }
 
     /// When the next failed or delayed task becomes ready.
     pub(in crate::queues) fn next_due(&self) -> Option<Time> {
-        let later = self.later.first().map(|it| it.0).map(|at| {
+        let later = self.later.first().map(|&(at, _)| {
             if at <= self.later_until {
                 Time::ZERO
             } else {
                 at
             }
         });
-        later
-            .into_iter()
-            .chain(self.delayed.first().map(|it| it.0))
-            .min()
+        let delayed = self.delayed.first().map(|&(at, _)| at);
+        later.into_iter().chain(delayed).min()
     }
 
     /// Makes the failed tasks ready without waiting for their planned retries. If there are many,
@@ -167,7 +165,7 @@ impl Store {
 
     /// The latest time for which the retry of a failed task is planned.
     pub(in crate::queues) fn last_later(&self) -> Option<Time> {
-        self.later.last().map(|it| it.0)
+        self.later.last().map(|&(at, _)| at)
     }
 
     /// Notes that a ready task waits for a worker from now on, so that earlier delays do not count
@@ -186,7 +184,7 @@ impl Store {
     pub(in crate::queues) fn longest_wait(&self, now: Time) -> Option<Time> {
         let first = [&self.fresh, &self.redelivered].map(|it| it.iter().take(COMPARED));
         let tasks = self.at(first.into_iter().flatten());
-        tasks.map(|it| it.1.waited(now)).max()
+        tasks.map(|(_, task)| task.waited(now)).max()
     }
 
     pub(in crate::queues) fn delayed(&self) -> usize {
@@ -336,7 +334,7 @@ impl Store {
 
     /// The ids of the stored tasks that lie in `range`, in ascending order.
     pub(in crate::queues) fn within(&self, range: IdRange) -> impl Iterator<Item = TaskId> {
-        let ids = self.tasks.index().from(range.start()).map(|it| it.0);
+        let ids = self.tasks.index().from(range.start()).map(|(id, _)| id);
         ids.take_while(move |it| it.number <= range.last)
     }
 
@@ -351,9 +349,13 @@ impl Store {
             return;
         };
 
-        let due_at = (state == State::Ready).then(|| self.notes.of(id).due_at);
-        let state = due_at.flatten().map_or(state, State::Delayed);
-        if let Some(topics) = self.topics.as_mut().filter(|_| task.order <= self.indexed) {
+        let state = match state {
+            State::Ready => self.notes.of(id).due_at.map_or(state, State::Delayed),
+            _ => state,
+        };
+        if let Some(topics) = &mut self.topics
+            && task.order <= self.indexed
+        {
             topics.change(task, task.state(), state);
         }
 

@@ -119,8 +119,9 @@ impl Table {
 
     /// The tasks from a position on, in order.
     pub(super) fn from(&self, order: Order) -> impl Iterator<Item = &Task> {
+        let (first_page, _) = place(order);
         self.numbers
-            .range(place(order).0..)
+            .range(first_page..)
             .flat_map(|number| &self.pages[number].tasks)
             .skip_while(move |task| task.order < order)
     }

@@ -33,7 +33,7 @@ pub(in crate::queues) enum State {
 /// The history of a task's failed deliveries: which workers had it, when it first failed, and why
 /// it last failed.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Tried {
+pub(in crate::queues) struct FailureHistory {
     /// The last workers that have failed the task, in order. A retry prefers other workers.
     pub(super) by: SmallVec<WorkerId, 1>,
     /// When a worker first failed the task.
@@ -63,9 +63,9 @@ impl Entered {
         u64::try_from(Self::at(now).0.saturating_sub(self.0)).ok()
     }
 
-    /// Converts this moment to another clock, which shows `shown` milliseconds at `now`.
-    pub(in crate::queues) fn on_clock(self, shown: u64, now: Time) -> u64 {
-        shown.saturating_add_signed(self.0.saturating_sub(Self::at(now).0))
+    /// Converts this moment to another clock, which shows `clock_ms` milliseconds at `now`.
+    pub(in crate::queues) fn on_clock(self, clock_ms: u64, now: Time) -> u64 {
+        clock_ms.saturating_add_signed(self.0.saturating_sub(Self::at(now).0))
     }
 }
 
@@ -83,11 +83,18 @@ pub(in crate::queues) struct Task {
     is_ready: bool,
     /// The task's state, and since when it has been in flight or ready again. To save memory, most
     /// ready and uncommitted tasks have `None`, and `is_ready` tells these two apart.
-    state: Option<Box<(State, Option<Since>)>>,
+    state: Option<Box<RareState>>,
     /// The history of the task's failed deliveries, if there were any.
-    pub(in crate::queues) tried: Option<Box<Tried>>,
+    pub(in crate::queues) tried: Option<Box<FailureHistory>>,
     pub(in crate::queues) entered: Entered,
     pub(in crate::queues) body: Bytes,
+}
+
+/// The part of a task's state that most tasks of a backlog do not need.
+#[derive(Debug)]
+struct RareState {
+    state: State,
+    since: Option<Since>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,7 +128,7 @@ impl Task {
 
     pub(in crate::queues) fn state(&self) -> State {
         match &self.state {
-            Some(state) => state.0,
+            Some(rare) => rare.state,
             None if self.is_ready => State::Ready,
             None => State::Uncommitted,
         }
@@ -135,13 +142,14 @@ impl Task {
             State::Reserved(..) => self.given_at(),
             _ => None,
         };
-        self.state = is_rare.then(|| Box::new((state, given_at.map(Since::Given))));
+        let since = given_at.map(Since::Given);
+        self.state = is_rare.then(|| Box::new(RareState { state, since }));
     }
 
     /// Since when the task has been in flight. A worker's reports of progress do not change this
     /// time.
     pub(in crate::queues) fn given_at(&self) -> Option<Awake> {
-        match self.state.as_ref()?.1? {
+        match self.state.as_ref()?.since? {
             Since::Given(at) => Some(at),
             Since::Due(_) => None,
         }
@@ -149,7 +157,7 @@ impl Task {
 
     /// Since when the task is ready, if it was delayed, failed or dead before.
     fn due_since(&self) -> Option<Time> {
-        match self.state.as_ref()?.1? {
+        match self.state.as_ref()?.since? {
             Since::Due(at) => Some(at),
             Since::Given(_) => None,
         }
@@ -157,7 +165,10 @@ impl Task {
 
     pub(super) fn set_due_since(&mut self, time: Time) {
         if self.is_ready {
-            self.state = Some(Box::new((State::Ready, Some(Since::Due(time)))));
+            self.state = Some(Box::new(RareState {
+                state: State::Ready,
+                since: Some(Since::Due(time)),
+            }));
         }
     }
 

@@ -62,9 +62,9 @@ impl Topics {
     /// Updates the index for a message whose state changes.
     pub(super) fn change(&mut self, task: &Task, before: State, after: State) {
         let topic = hash(task);
-        if let Some(head) = self.head(topic) {
-            self.heads.remove(&head);
-            self.changed.insert(head.0);
+        if let Some((lane, order)) = self.head(topic) {
+            self.heads.remove(&(lane, order));
+            self.changed.insert(lane);
         }
 
         if before == State::Ready {
@@ -81,9 +81,9 @@ impl Topics {
             *self.holders.entry((topic, holder)).or_default() += 1;
         }
 
-        if let Some(head) = self.head(topic) {
-            self.heads.insert(head);
-            self.changed.insert(head.0);
+        if let Some((lane, order)) = self.head(topic) {
+            self.heads.insert((lane, order));
+            self.changed.insert(lane);
         }
     }
 
@@ -96,7 +96,7 @@ impl Topics {
     pub(super) fn heads(&self, lane: Lane) -> impl Iterator<Item = Order> {
         self.heads
             .range((lane, Order::START)..=(lane, Order::MAX))
-            .map(|it| it.1)
+            .map(|(_, order)| *order)
     }
 
     /// The client of the group that has messages in flight with the same topic as `task`.
@@ -110,12 +110,14 @@ impl Topics {
         self.ready
             .range((topic, Order::START)..=(topic, Order::MAX))
             .next()
-            .map(|it| it.0.1)
+            .map(|((_, order), _)| *order)
     }
 
     fn holders_of(&self, topic: Topic) -> impl Iterator<Item = Option<WorkerId>> {
-        let holders = self.holders.range((topic, None)..).map(|it| *it.0);
-        holders.take_while(move |it| it.0 == topic).map(|it| it.1)
+        let holders = self.holders.range((topic, None)..).map(|(key, _)| *key);
+        holders
+            .take_while(move |(other, _)| *other == topic)
+            .map(|(_, holder)| holder)
     }
 
     fn head(&self, topic: Topic) -> Option<(Lane, Order)> {

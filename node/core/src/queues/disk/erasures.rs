@@ -10,7 +10,7 @@ use crate::wire::queues::TaskId;
 
 /// A disk batch may erase this much, and as much again as it writes, so that erasures keep up with
 /// new tasks. The database reads a row to erase it, so large ones take long.
-const LEAST_PER_BATCH: Amount = Amount {
+const MIN_PER_BATCH: Amount = Amount {
     items: 4096,
     bytes: 4 << 20,
 };
@@ -40,7 +40,7 @@ impl Erasures {
 
     /// Takes the tasks that a batch may erase beside those that it has `written`, by queue.
     pub(super) fn take(&mut self, written: Amount) -> BTreeMap<Bytes, Vec<TaskId>> {
-        let mut left = LEAST_PER_BATCH + written;
+        let mut left = MIN_PER_BATCH + written;
         let mut taken = BTreeMap::new();
         let has_room = |left: Amount| left.items > 0 && left.bytes > 0;
         while has_room(left)

@@ -54,7 +54,7 @@ pub(in crate::queues) struct Journal {
     erasures: Erasures,
     /// Queues whose finished ids on the disk must be rewritten, for example because some have
     /// expired. The rewrite waits until the rows of the queue's removed tasks are erased.
-    forgetful: HashSet<Bytes, FixedState>,
+    outdated_finished: HashSet<Bytes, FixedState>,
     /// Tasks that have different states in several copies of their queue at this node. A task's
     /// disk row has the state from only one copy, so it must be rewritten when any copy removes the
     /// task.
@@ -169,7 +169,7 @@ impl Journal {
             // The piece may change the state of tasks that it does not contain, such as their delay
             // or progress. Schedule a rewrite of these tasks' disk rows.
             let new = HashSet::<_, FixedState>::from_iter(piece.ids());
-            for (id, note) in piece.notes.iter().filter(|it| !new.contains(&it.0)) {
+            for (id, note) in piece.notes.iter().filter(|(id, _)| !new.contains(id)) {
                 match note {
                     // Put a retried dead letter into the very next disk batch, because an operator
                     // waits until the retry is stored.
@@ -215,7 +215,7 @@ impl Journal {
     /// dropped, or has forgotten some of these ids.
     pub(in crate::queues) fn note_dropped(&mut self, queue: &Bytes) {
         self.queue(queue);
-        self.forgetful.insert(queue.clone());
+        self.outdated_finished.insert(queue.clone());
     }
 
     /// For unfinished `tasks` that are removed from `copy`, notes which other tasks may carry the
@@ -330,9 +330,9 @@ impl Journal {
             });
 
             let ids = Vec::from_iter(ids);
-            recent
-                .queues
-                .extend((!ids.is_empty()).then(|| (queue.clone(), ids)));
+            if !ids.is_empty() {
+                recent.queues.push((queue.clone(), ids));
+            }
             batch.queues.insert(queue.clone(), rows);
         }
 
@@ -373,15 +373,17 @@ impl Journal {
         now: Time,
     ) -> Option<TaskRow> {
         if is_disputed(stores, id, now) {
-            self.disputed.insert(id)
+            self.disputed.insert(id);
         } else {
-            self.disputed.remove(&id)
-        };
+            self.disputed.remove(&id);
+        }
         let (store, task) = stores.iter().find_map(|it| Some((it, it.get(id)?)))?;
-        let reserved = task
-            .is_merged()
-            .then(|| self.positions.get_mut(queue)?.next());
-        let position = reserved.flatten().unwrap_or_else(|| batch.next_sequence());
+        let reserved = if task.is_merged() {
+            self.positions.get_mut(queue).and_then(Iterator::next)
+        } else {
+            None
+        };
+        let position = reserved.unwrap_or_else(|| batch.next_sequence());
         rows::task_row(store, id, position, batch.header.clocks, now)
     }
 
@@ -400,14 +402,15 @@ impl Journal {
         // be erased. A rewrite could drop their ids, and a restart would then bring these tasks
         // back.
         let may_replace = !self.erasures.contains(queue);
-        let has_forgotten = may_replace && self.forgetful.remove(queue);
+        let has_forgotten = may_replace && self.outdated_finished.remove(queue);
         if changed.finished.is_empty() && !has_forgotten {
             return;
         }
 
         let mut count = self.finished_rows.remove(queue).unwrap_or(0);
         let ranges: usize = copies.iter().map(|it| it.finished.len()).sum();
-        if has_forgotten || may_replace && count >= MIN_FINISHED_ROWS + ranges / RANGES_PER_ROW {
+        let has_many_rows = count >= MIN_FINISHED_ROWS + ranges / RANGES_PER_ROW;
+        if has_forgotten || (may_replace && has_many_rows) {
             rows.replaces_finished = true;
             count = 0;
             changed.finished = Finished::default();

@@ -41,10 +41,9 @@ impl Parked {
     }
 
     pub(in crate::queues) fn clear_held(&mut self, queue: &Bytes) {
-        self.queues
-            .get_mut(queue)
-            .into_iter()
-            .for_each(|it| it.store.clear_held());
+        if let Some(parked) = self.queues.get_mut(queue) {
+            parked.store.clear_held();
+        }
     }
 
     /// Turns parking on at an owner's request: tasks that this node hands off then stay on its
@@ -100,8 +99,9 @@ impl Parked {
             .flat_map(|it| parked.store.within(it))
             .take(BATCH_IDS)
             .collect();
-        self.behind
-            .extend((done.len() == BATCH_IDS).then(|| queue.clone()));
+        if done.len() == BATCH_IDS {
+            self.behind.insert(queue.clone());
+        }
         if !done.is_empty() {
             let change = Change::Gone(done);
             journal.note(queue, &change, &parked.store, now);

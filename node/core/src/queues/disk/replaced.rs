@@ -62,21 +62,25 @@ impl Replaced {
     /// The tasks that must not be erased before `rows` are written, because these rows add the
     /// tasks that replace them.
     pub(crate) fn waiting_for(&mut self, rows: &Rows) -> BTreeSet<(u64, u64)> {
-        let forms = |id: TaskId| [Successor::Task(id), Successor::Origin(id.origin)];
+        if self.0.is_empty() {
+            return BTreeSet::new();
+        }
+
+        let as_successors = |id: TaskId| [Successor::Task(id), Successor::Origin(id.origin)];
         let mut unwritten: BTreeSet<_> = rows
             .queues
             .values()
             .flat_map(|it| &it.tasks)
-            .filter(|it| it.1.is_some() && !self.0.is_empty())
+            .filter(|(_, row)| row.is_some())
             .map(|&((origin, number), _)| TaskId { origin, number })
-            .flat_map(forms)
+            .flat_map(as_successors)
             .collect();
         // A task must stay on the disk until its replacement is written, and that replacement may
         // itself have been replaced. Follow such chains backwards, because later replacements come
         // later in the list.
         for (id, successor) in self.0.iter().rev() {
             if unwritten.contains(successor) {
-                unwritten.extend(forms(*id));
+                unwritten.extend(as_successors(*id));
             }
         }
 

@@ -54,7 +54,9 @@ impl Rewrites {
         {
             let task = stores.iter().find_map(|it| it.get(id));
             bytes = bytes.saturating_sub(task.map_or(size_of::<TaskId>(), |it| it.cost()));
-            taken.extend(task.map(|_| id));
+            if task.is_some() {
+                taken.push(id);
+            }
         }
         if waiting.is_empty() {
             self.0.remove(queue);

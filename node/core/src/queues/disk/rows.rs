@@ -40,19 +40,19 @@ pub(in crate::queues) fn task_row(
 }
 
 /// Takes the next rows of a queue that was read from the disk, and converts them to pieces for
-/// merging. Takes all finished ids, and up to `most` rows of tasks or idempotency keys.
+/// merging. Takes all finished ids, and up to `max_rows` rows of tasks or idempotency keys.
 pub(super) fn take_pieces(
     stored: &mut QueueRows,
     ids: &mut VecDeque<MessageIdRow>,
-    most: usize,
+    max_rows: usize,
     clocks: Clocks,
 ) -> Vec<Piece> {
     let finished = std::mem::take(&mut stored.finished).into_values().flatten();
     let mut pieces = vec![Piece::of_finished(
         finished.map(|it| finished_ids(it, clocks)).collect(),
     )];
-    let left = most.saturating_sub(stored.tasks.len());
-    pieces.extend(task_pieces(stored.take_next(most), clocks));
+    let left = max_rows.saturating_sub(stored.tasks.len());
+    pieces.extend(task_pieces(stored.take_next(max_rows), clocks));
     let ids = ids
         .drain(..left.min(ids.len()))
         .map(|it| message_id(it, clocks));

@@ -42,13 +42,13 @@ impl Stored {
         }
 
         let tasks = piece.tasks.iter().map(|it| &it.task).filter(|task| {
-            let theirs = RowState {
+            let received = RowState {
                 failures: task.attempt.failures(),
                 is_dead: task.standing == Standing::Dead,
                 notes: notes.of(task.id),
             };
-            let own = stores.iter().find_map(|it| RowState::of(it, task.id));
-            own.is_some_and(|it| it.equals(theirs, now))
+            let local = stores.iter().find_map(|it| RowState::of(it, task.id));
+            local.is_some_and(|it| it.equals(received, now))
         });
 
         let keys = piece.message_ids.iter().filter(|id| {
@@ -67,11 +67,15 @@ impl Stored {
 /// Whether several of these stores have task `id` in different states, so that its disk row depends
 /// on which store it is built from.
 pub(super) fn is_disputed(stores: &[&Store], id: TaskId, now: Time) -> bool {
+    if stores.len() <= 1 {
+        return false;
+    }
+
     let mut states = stores.iter().filter_map(|it| RowState::of(it, id));
-    stores.len() > 1
-        && states
-            .next()
-            .is_some_and(|first| states.any(|it| !it.equals(first, now)))
+    let Some(first) = states.next() else {
+        return false;
+    };
+    states.any(|it| !it.equals(first, now))
 }
 
 /// The fields of a task's row that can change. The redelivery flag is left out, because a restart

@@ -27,16 +27,17 @@ pub(super) const MAX_REFUSED: usize = 100_000;
 /// values.
 const OUTBOX_SHARE: usize = 2;
 
-/// By how many eighths of its budget a node with little memory must be over it to defer new tasks,
-/// and to defer even those of draining nodes. A mesh of three adds half when a node stops.
+/// A node with little memory defers new tasks once it exceeds its budget by the first number of
+/// eighths. From the second number on, it also defers the tasks of draining nodes. In a mesh of
+/// three, a node's load grows by half when another node stops.
 const DEFER_FROM_EIGHTHS: usize = 1;
 const TAKE_LAST_UNTIL_EIGHTHS: usize = 6;
 
 /// Decides which queues and how many tasks this owner accepts.
 ///
 /// **Invariant:** refused tasks and registrations of workers stay at the node that sent them. That
-/// node is asked to resend them when there is room, for up to [`MAX_REFUSED`] queues. `shared` has
-/// one count of queues for each restricted client in the [`Context`]'s `shares`.
+/// node is asked to resend them when there is room, for up to [`MAX_REFUSED`] queues.
+/// `queue_counts` has one count of queues for each restricted client in the [`Context`]'s `shares`.
 #[derive(Debug)]
 pub(super) struct Admission {
     /// The bytes of this node's budget that are free for new tasks. The bytes of removed tasks
@@ -65,7 +66,7 @@ pub(super) struct Admission {
     strays: Strays,
     /// For each client with restricted rights, the number of queues whose names match its permitted
     /// prefixes.
-    shared: Vec<usize>,
+    queue_counts: Vec<usize>,
 }
 
 impl Admission {
@@ -81,7 +82,7 @@ impl Admission {
             new_bytes: 0,
             refused: BTreeMap::new(),
             strays: Strays::default(),
-            shared: Vec::new(),
+            queue_counts: Vec::new(),
         }
     }
 
@@ -107,7 +108,7 @@ impl Admission {
     /// Sets which queue names each restricted client may use. The number of queues of each such
     /// client is recounted at the next tick.
     pub(super) fn set_shares(&mut self, context: &mut Context, shares: Shares) {
-        self.shared = vec![0; shares.len()];
+        self.queue_counts = vec![0; shares.len()];
         context.shares = shares;
     }
 
@@ -123,9 +124,10 @@ impl Admission {
         has_bodies: bool,
     ) -> bool {
         let is_stray = !has_bodies && queues.get_active(queue).is_none();
-        if is_stray && !self.strays.admit(context, queue, from)
-            || !self.accepts(context, queues, queue, from)
-        {
+        if is_stray && !self.strays.admit(context, queue, from) {
+            return false;
+        }
+        if !self.accepts(context, queues, queue, from) {
             return false;
         }
         if is_stray {
@@ -204,10 +206,14 @@ impl Admission {
         // cannot shrink that share by creating queues.
         let extra = match context.shares.find(queue) {
             Some(_) => 0,
-            None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
+            None => self
+                .queue_counts
+                .iter()
+                .map(|it| it.saturating_sub(1))
+                .sum(),
         };
         let shared_bytes = limits.all_bytes.min(limits.shared_bytes);
-        let most = if queue == MESSAGES_OUTBOX {
+        let max_bytes = if queue == MESSAGES_OUTBOX {
             limits.all_bytes / OUTBOX_SHARE
         } else {
             usize::MAX
@@ -216,11 +222,14 @@ impl Admission {
         let tasks = rule
             .tasks
             .unwrap_or(limits.queue_tasks)
-            .min(most / limits.min_task_bytes().max(1));
-        let bytes = rule.bytes.unwrap_or(limits.queue_bytes).min(most);
+            .min(max_bytes / limits.min_task_bytes().max(1));
+        let bytes = rule.bytes.unwrap_or(limits.queue_bytes).min(max_bytes);
         let share = shared_bytes / queues.active_len().saturating_sub(extra).max(1);
         let owned = queues.get(queue);
-        let waiting = owned.filter(|_| self.free_bytes == 0);
+        let next = match owned {
+            Some(owned) if self.free_bytes == 0 => owned.next_uncommitted(context.now),
+            _ => NextTask::NONE,
+        };
         Capacity {
             tasks: tasks.saturating_sub(reserved.items),
             bytes: bytes.saturating_sub(reserved.bytes),
@@ -228,7 +237,7 @@ impl Admission {
             reserve: self.reserve_bytes,
             share: share.saturating_sub(reserved.bytes),
             spare: self.spare_for(context, owned),
-            next: waiting.map_or(NextTask::NONE, |it| it.next_uncommitted(context.now)),
+            next,
             oversized: None,
             min_task_bytes: limits.min_task_bytes(),
             taken: 0,
@@ -249,8 +258,8 @@ impl Admission {
         let excess = self.used_bytes.saturating_sub(self.ceiling_bytes);
         let is_size_unknown = context.is_new_owner(queue);
         let has_deferred = || queues.get(queue).is_some_and(OwnedQueue::has_deferred);
-        let is_short = excess > DEFER_FROM_EIGHTHS * eighth;
-        (is_short || is_size_unknown || has_deferred()).then(|| Intake {
+        let is_over_budget = excess > DEFER_FROM_EIGHTHS * eighth;
+        (is_over_budget || is_size_unknown || has_deferred()).then(|| Intake {
             capacity: self.capacity_of(context, queues, queue),
             is_size_unknown,
             takes_last: excess < TAKE_LAST_UNTIL_EIGHTHS * eighth,
@@ -259,13 +268,13 @@ impl Admission {
 
     /// The room for tasks that exceed the share of this queue: see [`Capacity::spare`].
     fn spare_for(&self, context: &Context, owned: Option<&OwnedQueue>) -> Option<usize> {
-        let most = context.budgets.large_task_bytes()?;
+        let max_bytes = context.budgets.large_task_bytes()?;
         let Some(owned) = owned.filter(|it| it.has_free_worker()) else {
             return Some(0);
         };
         // A queue that accepts a task is below its share, so its last large one has gone.
         let finished = self.oversized.get(owned.name()).copied().unwrap_or(0);
-        Some(most.saturating_sub(self.oversized_bytes - finished))
+        Some(max_bytes.saturating_sub(self.oversized_bytes - finished))
     }
 
     /// The memory of the large tasks that queues have taken beyond the node's budget.
@@ -276,21 +285,21 @@ impl Admission {
     /// Whether a queue's uncommitted tasks wait only because of the node's budget, and not because
     /// of the queue's own limits.
     pub(super) fn lacks_room(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
-        let waiting = queues.get(queue).filter(|it| it.has_uncommitted());
-        waiting.map(OwnedQueue::store).is_some_and(|store| {
-            let capacity = self.capacity_of(context, queues, queue);
-            capacity.is_full(store)
-                && !Capacity {
-                    free: 1,
-                    ..capacity
-                }
-                .is_full(store)
-        })
+        let Some(owned) = queues.get(queue).filter(|it| it.has_uncommitted()) else {
+            return false;
+        };
+
+        let capacity = self.capacity_of(context, queues, queue);
+        let with_free_budget = Capacity {
+            free: 1,
+            ..capacity
+        };
+        capacity.is_full(owned.store()) && !with_free_budget.is_full(owned.store())
     }
 
     /// Whether this node has reached its limit on the number of queues, and a refused queue waits
     /// to be created.
-    pub(super) fn lacks_slots(&self, context: &Context, queues: &Registry) -> bool {
+    pub(super) fn is_at_queue_limit(&self, context: &Context, queues: &Registry) -> bool {
         !self.refused.is_empty() && queues.free_slots(context) == 0
     }
 
@@ -303,28 +312,38 @@ impl Admission {
     }
 
     /// Recomputes how many bytes are free for new tasks, and how many queues each restricted client
-    /// has. `replicas` is the bytes of this node's replicas, which reduce the free bytes on a node
-    /// with little memory.
-    pub(super) fn count_usage(&mut self, context: &Context, queues: &Registry, replicas: usize) {
-        let mut shared = vec![0; self.shared.len()];
-        queues
-            .active()
-            .take_while(|_| !self.shared.is_empty())
-            .filter_map(|it| context.shares.find(it.name()))
-            .for_each(|share| shared[share] += 1);
-        self.shared = shared;
+    /// has. `replica_bytes` is the bytes of this node's replicas, which reduce the free bytes on a
+    /// node with little memory.
+    pub(super) fn count_usage(
+        &mut self,
+        context: &Context,
+        queues: &Registry,
+        replica_bytes: usize,
+    ) {
+        let mut queue_counts = vec![0; self.queue_counts.len()];
+        if !queue_counts.is_empty() {
+            for owned in queues.active() {
+                if let Some(share) = context.shares.find(owned.name()) {
+                    queue_counts[share] += 1;
+                }
+            }
+        }
+        self.queue_counts = queue_counts;
         let open = queues.usage().open_bytes + context.incoming.all_reserved().bytes;
         if open < context.limits.all_bytes {
             self.ceiling_bytes = context.limits.all_bytes;
         }
-        self.used_bytes = open + replicas;
-        let least = context.limits.shared_bytes.min(self.ceiling_bytes);
-        let room = self.ceiling_bytes.saturating_sub(replicas).max(least);
+        self.used_bytes = open + replica_bytes;
+        let min_bytes = context.limits.shared_bytes.min(self.ceiling_bytes);
+        let room = self
+            .ceiling_bytes
+            .saturating_sub(replica_bytes)
+            .max(min_bytes);
         self.free_bytes = room.saturating_sub(open);
-        let most = self
+        let max_bytes = self
             .ceiling_bytes
             .saturating_add(context.limits.uncommitted_bytes);
-        self.reserve_bytes = most.saturating_sub(open);
+        self.reserve_bytes = max_bytes.saturating_sub(open);
 
         let open_in = |queue: &Bytes| queues.get(queue).map_or(0, |it| it.store().open().bytes);
         let is_used_up = self.free_bytes == 0;
@@ -347,7 +366,7 @@ impl Admission {
         }
         if self.has_slot(context, queues, queue) {
             if let Some(share) = context.shares.find(queue) {
-                self.shared[share] += 1;
+                self.queue_counts[share] += 1;
             }
             return true;
         }
@@ -371,8 +390,8 @@ impl Admission {
     /// create.
     pub(super) fn has_slot(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
         let share = context.shares.find(queue);
-        let taken = share.map_or(0, |share| self.shared[share]);
-        taken < queues.free_slots(context)
+        let client_queues = share.map_or(0, |share| self.queue_counts[share]);
+        client_queues < queues.free_slots(context)
     }
 
     /// Asks nodes to resend the tasks and workers' registrations that this node has refused because
@@ -381,12 +400,12 @@ impl Admission {
         let is_active = |it: &Bytes| queues.get_active(it).is_some();
         self.strays.review(context, is_active);
         let mut asked = BTreeSet::new();
-        let due = self
+        let admissible = self
             .refused
             .keys()
             .filter(|it| self.has_slot(context, queues, it));
         let free = queues.free_slots(context);
-        for queue in due.take(free).cloned().collect::<Vec<Bytes>>() {
+        for queue in admissible.take(free).cloned().collect::<Vec<Bytes>>() {
             for node in self.refused.remove(&queue).unwrap_or_default() {
                 let queue = queue.clone();
                 context.send(node, Message::PushAgain { queue });
@@ -404,7 +423,7 @@ impl Admission {
     /// together fit into `all_dead_bytes`.
     pub(super) fn limit_dead_letters(&mut self, context: &mut Context, queues: &mut Registry) {
         let limits = context.limits;
-        let new = std::mem::take(&mut self.new_bytes);
+        let new_bytes = std::mem::take(&mut self.new_bytes);
         let stores = || queues.active().map(|it| it.store());
         let mut evictable = queues
             .usage()
@@ -412,24 +431,31 @@ impl Admission {
             .saturating_sub(limits.all_dead_bytes);
         let limit = limits.all_bytes.saturating_add(limits.all_dead_bytes);
         if evictable == 0 {
-            return self.room_bytes = limit;
+            self.room_bytes = limit;
+            return;
         }
 
-        let counted = |it: &Store| it.dead_bytes().max(it.dead() * limits.min_task_bytes());
-        let used = queues.open_bytes(context) + stores().map(counted).sum::<usize>();
+        let counted_bytes = |it: &Store| it.dead_bytes().max(it.dead() * limits.min_task_bytes());
+        let used = queues.open_bytes(context) + stores().map(counted_bytes).sum::<usize>();
         self.room_bytes = if used > limit {
-            self.room_bytes.max(limit).max(used.saturating_sub(new))
+            self.room_bytes
+                .max(limit)
+                .max(used.saturating_sub(new_bytes))
         } else {
             limit
         };
 
         let mut excess = used.saturating_sub(self.room_bytes);
+        if excess == 0 {
+            return;
+        }
+
         let sizes = queues
             .active()
-            .filter(|_| excess > 0)
             .map(|it| (it.store().dead_bytes(), it.name().clone()));
         let mut largest = BinaryHeap::from_iter(sizes);
-        while excess.min(evictable) > 0
+        while excess > 0
+            && evictable > 0
             && let Some((before @ 1.., queue)) = largest.pop()
             && let Some(owned) = queues.get_mut(&queue)
         {

@@ -55,24 +55,25 @@ fn is_moving(context: &Context, queue: &Bytes, owned: Option<&OwnedQueue>) -> bo
     }
 }
 
-/// The tasks of one step, and the position at which it has ended, unless that is the queue's end.
+/// Selects the tasks of one step. Also returns the position where the next step starts, or `None`
+/// at the end of the queue.
 fn select(
     store: &Store,
     bulk: &Bulk,
     mut after: Order,
-    most_bytes: usize,
+    max_bytes: usize,
 ) -> (Vec<TaskId>, Option<Order>) {
-    let is_meant = |id, task: &Task| match bulk.action {
+    let is_selected = |id, task: &Task| match bulk.action {
         BulkAction::RetryDead | BulkAction::DiscardDead => task.state() == State::Dead,
         BulkAction::RetryFailed => awaits_retry(store, id),
     };
     let mut ids = Vec::new();
     let mut bytes = 0;
     for (examined, (id, task)) in store.after(after).enumerate() {
-        if examined == MAX_EXAMINED || ids.len() == BulkStep::MAX_TASKS || bytes >= most_bytes {
+        if examined == MAX_EXAMINED || ids.len() == BulkStep::MAX_TASKS || bytes >= max_bytes {
             return (ids, Some(after));
         }
-        if is_meant(id, task) && has_reason(task, &bulk.reason) {
+        if is_selected(id, task) && has_reason(task, &bulk.reason) {
             ids.push(id);
             bytes += task.cost();
         }

@@ -68,7 +68,11 @@ impl Intake {
             bytes: 2 * (open.bytes / open.items.max(1)),
         };
         let may_be_backlog = is_resent || store.bytes() + next.bytes > BYTES_WHILE_UNKNOWN;
-        self.is_size_unknown && may_be_backlog || self.with(next).is_full_with(open.less(margin))
+        if self.is_size_unknown && may_be_backlog {
+            return true;
+        }
+
+        self.with(next).is_full_with(open.less(margin))
     }
 
     /// Whether the queue could commit the deferred task `next`.
@@ -119,10 +123,11 @@ impl Capacity {
         }
         let Amount { items, bytes } = store.open();
         let counted = bytes.max(items * self.min_task_bytes);
-        let part = |used: usize, limit: usize| used as f64 / limit.max(1) as f64;
-        let of_node = part(counted, counted.saturating_add(self.free)).min(part(bytes, self.share));
-        part(items, self.tasks)
-            .max(part(bytes, self.bytes))
+        let fraction = |used: usize, limit: usize| used as f64 / limit.max(1) as f64;
+        let of_node =
+            fraction(counted, counted.saturating_add(self.free)).min(fraction(bytes, self.share));
+        fraction(items, self.tasks)
+            .max(fraction(bytes, self.bytes))
             .max(of_node)
             .min(1.0)
     }
@@ -139,8 +144,8 @@ impl Capacity {
     }
 
     fn is_next_too_large(&self) -> bool {
-        let lacks_spare = self.spare.is_some_and(|it| it == 0 || !self.next.is_due);
-        self.free == 0 && self.next.bytes > self.share && lacks_spare
+        let has_no_spare = self.spare.is_some_and(|it| it == 0 || !self.next.is_due);
+        self.free == 0 && self.next.bytes > self.share && has_no_spare
     }
 
     /// Subtracts the size of a newly accepted task from the node's free bytes.

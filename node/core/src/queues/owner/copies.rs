@@ -102,10 +102,15 @@ impl QueueOwner {
     ) {
         for (replica, _) in replicas.of_queue(queue) {
             let own = self.copy_of(queue);
-            let would_return = |id| {
+            let is_finished_only_in_replica = |id| {
                 replica.finished.contains(id) && own.is_none_or(|it| !it.finished.contains(id))
             };
-            if piece.tasks.iter().map(|it| it.task.id).any(would_return) {
+            if piece
+                .tasks
+                .iter()
+                .map(|it| it.task.id)
+                .any(is_finished_only_in_replica)
+            {
                 for ids in replica.finished.export(context.now) {
                     self.merge_finished(context, queue, ids);
                 }
@@ -211,8 +216,8 @@ impl QueueOwner {
             .queues
             .all()
             .iter()
-            .filter(|it| it.1.delays_handoff(context, peer));
-        for queue in delayed.map(|it| it.0.clone()).collect::<Vec<_>>() {
+            .filter(|(_, owned)| owned.delays_handoff(context, peer));
+        for queue in delayed.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.note_same_ring(peer);
             }
@@ -243,7 +248,7 @@ impl QueueOwner {
     pub(super) fn ask_for_pieces(&mut self, context: &mut Context) {
         let wanted = context
             .incoming
-            .in_turn(&self.asked)
+            .in_turn(&self.last_asked_queue)
             .take(MAX_SEARCHED)
             .find(|(queue, from)| {
                 let is_wanted = self
@@ -255,8 +260,9 @@ impl QueueOwner {
                     && context.mesh.is_live(*from)
                     && context.owns(queue)
             });
-        if let Some((queue, from)) = wanted.map(|it| (it.0.clone(), it.1)) {
-            self.asked = queue.clone();
+        if let Some((queue, from)) = wanted {
+            let queue = queue.clone();
+            self.last_asked_queue = queue.clone();
             context.send(from, Message::AskPieces { queue });
         }
     }
@@ -323,14 +329,18 @@ impl QueueOwner {
         queue: &Bytes,
         ids: Vec<FinishedIds>,
     ) {
-        let Some(copy) = self.copy_of(queue).filter(|_| !context.owns(queue)) else {
+        let Some(copy) = self.copy_of(queue) else {
             return;
         };
-        if ids
+        if context.owns(queue) {
+            return;
+        }
+
+        let has_finished_task = ids
             .iter()
             .flat_map(FinishedIds::id_ranges)
-            .any(|it| copy.store.within(it).next().is_some())
-        {
+            .any(|range| copy.store.within(range).next().is_some());
+        if has_finished_task {
             self.merge_finished(context, queue, ids);
             self.advance(context, queue);
         }
@@ -354,15 +364,17 @@ impl QueueOwner {
 
     /// Sends a queue's finished ids to node `to`. That node has asked for them, so that it can drop
     /// finished tasks that it has parked or has yet to hand off.
-    pub(in crate::queues) fn tell_finished(
+    pub(in crate::queues) fn send_finished(
         &self,
         context: &mut Context,
         to: Instance,
         queue: &Bytes,
     ) {
-        let owned = self.queues.get(queue).into_iter();
-        let now = context.now;
-        for ids in owned.flat_map(|it| it.copy().finished.export(now)) {
+        let Some(owned) = self.queues.get(queue) else {
+            return;
+        };
+
+        for ids in owned.copy().finished.export(context.now) {
             let queue = queue.clone();
             context.send(to, Message::FinishedIds { queue, ids });
         }

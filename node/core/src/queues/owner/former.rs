@@ -21,12 +21,12 @@ use crate::queues::timers::GROUP_ABANDONED_AFTER;
 use crate::wire::queues::TaskId;
 
 /// The queue of a prefix without members, with the next messages that the consumer inherits.
-pub(super) struct Former {
+pub(super) struct FormerQueue {
     pub(super) name: Bytes,
-    /// Each with the consumer's queue to which it moves.
+    /// The inherited messages, each with the consumer's queue to which it moves.
     pub(super) messages: Vec<(TaskId, Bytes)>,
     /// Whether the search has ended before the end of the queue.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
     /// Whether the messages may move now. Otherwise, later ones wait for them.
     pub(super) may_move: bool,
     /// The consumer inherits no message up to this position.
@@ -59,24 +59,29 @@ impl Searches {
 impl Search {
     /// The next messages that match one of the targets, as many as fit into one step. The consumer
     /// has room for `credit` of them. That is `None` while they must stay in this queue.
-    fn next(&mut self, context: &Context, owned: &OwnedQueue, credit: Option<usize>) -> Former {
-        let most_bytes = step_bytes(context);
+    fn next(
+        &mut self,
+        context: &Context,
+        owned: &OwnedQueue,
+        credit: Option<usize>,
+    ) -> FormerQueue {
+        let max_bytes = step_bytes(context);
         if self.moved_bytes > 0 && owned.feeds().is_replicated(context, self.change) {
             self.moved_bytes = 0;
         }
-        let credit = credit.filter(|_| self.moved_bytes < most_bytes);
+        let credit = credit.filter(|_| self.moved_bytes < max_bytes);
 
         let mut messages = Vec::new();
         let mut bytes = 0;
-        let mut is_cut = false;
+        let mut is_truncated = false;
         for (count, (id, task)) in owned.store().after(self.searched).enumerate() {
             if task.state() == State::Uncommitted {
                 break;
             }
 
-            let has_enough = messages.len() > credit.unwrap_or(0) || bytes >= most_bytes;
-            is_cut = has_enough || count == context.limits.step_tasks();
-            if is_cut {
+            let has_enough = messages.len() > credit.unwrap_or(0) || bytes >= max_bytes;
+            is_truncated = has_enough || count == context.limits.step_tasks();
+            if is_truncated {
                 break;
             }
 
@@ -86,19 +91,19 @@ impl Search {
                 .targets
                 .iter()
                 .rfind(|it| topic.starts_with(prefix_of(it)));
-            match target.filter(|_| task.state() != State::Dead) {
-                Some(target) => {
+            match target {
+                Some(target) if task.state() != State::Dead => {
                     messages.push((id, target.clone()));
                     bytes += task.cost();
                 }
-                None if messages.is_empty() => self.searched = task.order,
-                None => {}
+                _ if messages.is_empty() => self.searched = task.order,
+                _ => {}
             }
         }
-        Former {
+        FormerQueue {
             name: owned.name().clone(),
             messages,
-            is_cut,
+            is_truncated,
             may_move: credit.is_some(),
             searched: self.searched,
         }
@@ -114,7 +119,7 @@ impl QueueOwner {
         queue: &Bytes,
         consumer: WorkerId,
         awaited: &[Bytes],
-    ) -> Vec<Former> {
+    ) -> Vec<FormerQueue> {
         let all = self.queues.group_mut(queue).map(|it| &*it);
         let (unattended, own): (Vec<_>, Vec<_>) = all.partition(|it| it.workers().is_empty());
         if unattended.is_empty() || own.iter().any(|it| it.only_consumer() != Some(consumer)) {
@@ -142,7 +147,8 @@ impl QueueOwner {
                 started_at.is_some_and(|it| now.since(it) < absence + RENEWAL_TIMEOUT);
             let is_abandoned = self.groups.is_abandoned_after(context, owned, absence);
             let is_held = is_successor && absence < GROUP_ABANDONED_AFTER && context.owns(name);
-            if !is_abandoned && !is_held || owned.is_paused() || awaited.contains(name) {
+            let is_inheritable = is_abandoned || is_held;
+            if !is_inheritable || owned.is_paused() || awaited.contains(name) {
                 continue;
             }
 
@@ -169,22 +175,22 @@ impl QueueOwner {
             let may_move = is_abandoned && !is_arriving;
             let credit = may_move.then(|| own.iter().map(|it| it.free_credit()).sum());
             let former = search.next(context, owned, credit);
-            if !former.messages.is_empty() || former.is_cut || owned.has_uncommitted() {
+            if !former.messages.is_empty() || former.is_truncated || owned.has_uncommitted() {
                 found.push(former);
             }
         }
         found
     }
 
-    /// Up to which position a queue's messages may move or be dropped regardless of their order.
-    /// `None` if that applies to all.
+    /// The position up to which a queue's messages may move or be dropped regardless of their
+    /// order. `None` if all of them may.
     pub(super) fn unordered_until(&mut self, context: &Context, queue: &Bytes) -> Option<Order> {
-        let consumer = self.consumer_of_group(queue);
-        let all = consumer.map_or(Vec::new(), |it| self.former_queues(context, queue, it, &[]));
-        all.iter()
-            .find(|it| it.name == queue)
-            .filter(|it| !it.messages.is_empty() || it.is_cut)
-            .map(|it| it.searched)
+        let consumer = self.consumer_of_group(queue)?;
+        let former_queues = self.former_queues(context, queue, consumer, &[]);
+        let former = former_queues.iter().find(|it| it.name == queue)?;
+
+        let may_inherit = !former.messages.is_empty() || former.is_truncated;
+        may_inherit.then_some(former.searched)
     }
 
     /// Moves the next inherited messages of the queue `from` to the consumer's queue `to`.

@@ -97,11 +97,11 @@ impl Groups {
         let durable = queues
             .all()
             .range(Bytes::from_static(GROUP)..)
-            .take_while(|it| it.0.starts_with(GROUP))
+            .take_while(|(name, _)| name.starts_with(GROUP))
             .filter(|(name, owned)| {
                 !owned.activity().has_acks() && owned.workers().is_empty() && is_durable(name)
             });
-        self.durable = durable.map(|it| it.0.clone()).collect();
+        self.durable = durable.map(|(name, _)| name.clone()).collect();
     }
 
     /// Notes the time if this node is now cut off from another node. Groups then drop no messages
@@ -117,7 +117,7 @@ impl Groups {
         self.is_abandoned_after(context, owned, absence)
     }
 
-    /// The same for a queue whose clients have been gone for `absence`.
+    /// Whether a group's queue counts as abandoned if its clients have been gone for `absence`.
     pub(super) fn is_abandoned_after(
         &self,
         context: &Context,
@@ -149,7 +149,7 @@ impl Groups {
     ) -> Option<Bytes> {
         let is_abandoned = |it: &&OwnedQueue| self.is_abandoned(context, it);
         let mut others = queues.awake().filter(|it| !is_abandoned(it));
-        let is_needed = admission.lacks_slots(context, queues)
+        let is_needed = admission.is_at_queue_limit(context, queues)
             || others.any(|it| admission.lacks_room(context, queues, it.name()));
         // Drop no group's backlog if no queue needs room, or the groups' clients may soon return.
         // Also wait while another backlog is being dropped, because that will make room.
@@ -181,26 +181,31 @@ impl Groups {
         queue: &Bytes,
         needs_room: bool,
     ) -> Option<Review> {
-        let begun = self.reviews.remove(queue);
+        let ongoing = self.reviews.remove(queue);
         let owned = queues.get(queue).filter(|it| it.store().open().items > 0);
         let Some(owned) = owned.filter(|it| self.is_abandoned(context, it)) else {
-            begun.inspect(|it| it.report(context, queue));
+            if let Some(review) = ongoing {
+                review.report(context, queue);
+            }
             return None;
         };
 
-        let pause = if owned.store().len() <= SHORT_BACKLOG {
+        let interval = if owned.store().len() <= SHORT_BACKLOG {
             GROUP_MOVE_EVERY
         } else {
             GROUP_ABANDONED_AFTER
         };
-        let may_move = context.awake_time() >= owned.activity().reviewed_at() + pause
+        let may_move = context.awake_time() >= owned.activity().reviewed_at() + interval
             && !owned.is_paused()
             && attended_siblings(queues, queue).next().is_some();
         let is_due = may_move || needs_room || self.has_ended(context, owned);
-        begun.or(is_due.then_some(Review {
-            needs_room,
-            ..Review::default()
-        }))
+        match ongoing {
+            None if is_due => Some(Review {
+                needs_room,
+                ..Review::default()
+            }),
+            _ => ongoing,
+        }
     }
 
     /// Ends this tick's part of a pass that moves or drops a group's messages. An unfinished pass
@@ -224,12 +229,12 @@ impl Groups {
     fn has_ended(&self, context: &Context, owned: &OwnedQueue) -> bool {
         let has_credit = owned.activity().has_acks() || self.durable.contains(owned.name());
         let absence = context.rule(owned.name()).absence_for(has_credit);
-        let time = if has_credit {
+        let lifetime = if has_credit {
             GROUP_BACKLOG_LIFETIME.max(absence.unwrap_or_default())
         } else {
             absence.unwrap_or_default()
         };
-        owned.activity().unattended_for(context.awake_time()) >= time
+        owned.activity().unattended_for(context.awake_time()) >= lifetime
             && !self.may_return(context.now)
     }
 
@@ -345,8 +350,9 @@ impl Review {
             }
             self.after = task.order;
             left = left.saturating_sub(task.cost());
-            waiting
-                .extend((!matches!(task.state(), State::Uncommitted | State::Dead)).then_some(id));
+            if !matches!(task.state(), State::Uncommitted | State::Dead) {
+                waiting.push(id);
+            }
         }
 
         by_fallback(queues, owned, &waiting)
@@ -372,13 +378,14 @@ impl Review {
 /// The other queues of `queue`'s group. A group has one queue for each topic prefix, and the result
 /// is sorted by these prefixes.
 fn siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<Item = &'a OwnedQueue> {
-    let all = name(parts(queue).unwrap_or_default().0, b"");
+    let (group, _) = parts(queue).unwrap_or_default();
+    let stem = name(group, b"");
     queues
         .all()
-        .range(all.clone()..)
-        .take_while(move |(name, _)| name.starts_with(&all))
-        .filter(move |it| it.0 != queue)
-        .map(|it| it.1)
+        .range(stem.clone()..)
+        .take_while(move |(name, _)| name.starts_with(&stem))
+        .filter(move |(name, _)| *name != queue)
+        .map(|(_, owned)| owned)
 }
 
 /// The names of the [`siblings`] that have clients.
@@ -389,7 +396,8 @@ fn attended_siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<I
 
 /// The topic prefix of a group's queue.
 pub(super) fn prefix_of(queue: &[u8]) -> &[u8] {
-    parts(queue).unwrap_or_default().1
+    let (_, prefix) = parts(queue).unwrap_or_default();
+    prefix
 }
 
 /// Finds a new queue for each of these messages of a group. Among the group's other queues that
@@ -397,13 +405,14 @@ pub(super) fn prefix_of(queue: &[u8]) -> &[u8] {
 fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallbacks {
     let queue = owned.name();
     let store = owned.store();
-    let all = name(parts(queue).unwrap_or_default().0, b"");
+    let (group, _) = parts(queue).unwrap_or_default();
+    let stem = name(group, b"");
     let others = Vec::from_iter(attended_siblings(queues, queue));
     // Index the topic prefixes of the group's other queues, to avoid comparing each message with
     // each prefix.
     let mut index = PrefixIndex::default();
     for (number, name) in (0..).zip(&others) {
-        index.insert(&name[all.len()..], number);
+        index.insert(&name[stem.len()..], number);
     }
 
     let mut by_fallback = Fallbacks::new();

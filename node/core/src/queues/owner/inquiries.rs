@@ -43,7 +43,11 @@ impl QueueOwner {
         queue: &Bytes,
         task: TaskId,
     ) -> Option<Verdict> {
-        let owned = self.queues.get(queue).filter(|_| !context.owns(queue))?;
+        let owned = self.queues.get(queue)?;
+        if context.owns(queue) {
+            return None;
+        }
+
         owned.find_leftover(task, context.now)
     }
 
@@ -59,16 +63,16 @@ impl QueueOwner {
         let owned = self.queues.get_mut(queue);
         // Tell the asker to try again later while the queue is moving between nodes. Another copy
         // of the queue may have the task in question, or know that it has run.
-        let is_unsure =
+        let is_moving =
             !context.owns(queue) || context.mesh.expects_copies() || context.is_arriving(queue);
         let verdict = match (inquiry, owned) {
             (Inquiry::Leftovers, Some(owned)) if !owned.has_handed_off() => Verdict::Later,
             (Inquiry::Leftovers, _) => Verdict::Unknown,
-            _ if is_unsure => Verdict::Later,
+            _ if is_moving => Verdict::Later,
             (_, None) => Verdict::Unknown,
             (Inquiry::Identify { key, task }, Some(owned)) => owned.identify(key, task),
             _ if self.unconfirmed.len >= MAX_UNCONFIRMED => Verdict::Later,
-            (_, Some(owned)) if owned.has_chores(context) || context.incoming.lacks_ids(queue) => {
+            (_, Some(owned)) if owned.has_chores(context) || context.incoming.awaits_ids(queue) => {
                 Verdict::Later
             }
             (Inquiry::Cancel(task), Some(owned)) => match owned.cancel(context, task, found) {
@@ -82,9 +86,9 @@ impl QueueOwner {
 
         // While the mesh may be missing data, tell the asker to try again later instead of calling
         // the task unknown. The task may be on the disk of an absent node.
-        let is_absent = context.mesh.coverage() != Coverage::Complete;
+        let may_miss_data = context.mesh.coverage() != Coverage::Complete;
         match verdict {
-            Verdict::Unknown if is_absent => asker.answer(context, Verdict::Later),
+            Verdict::Unknown if may_miss_data => asker.answer(context, Verdict::Later),
             verdict => asker.answer(context, verdict),
         }
     }
@@ -107,7 +111,7 @@ impl Unconfirmed {
 
     fn add(&mut self, queue: &Bytes, asker: Asker, mut new: Cancellation) {
         let waiting = self.queues.entry(queue.clone()).or_default();
-        new.repeat(waiting.iter().map(|it| &it.1));
+        new.repeat(waiting.iter().map(|(_, cancellation)| cancellation));
         waiting.push_back((asker, new));
         self.len += 1;
     }

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::former::Former;
+use super::former::FormerQueue;
 use super::queue::OwnedQueue;
 use crate::mesh::{Time, WorkerId};
 use crate::queues::context::Context;
@@ -17,7 +17,7 @@ use crate::queues::copy::{Order, State, Task};
 use crate::queues::disk::origin_of_moved;
 use crate::wire::queues::TaskId;
 
-/// Each delivery is compared with all queues. A step makes about so many comparisons.
+/// Each delivery is compared with all queues. A step makes about this many comparisons.
 const COMPARISONS: usize = 1 << 15;
 
 /// One queue, while deliveries are planned.
@@ -32,7 +32,7 @@ struct Lane<'a> {
     /// Whether a former owner still sends earlier messages.
     is_incoming: bool,
     /// Whether unknown messages follow those in `rest`.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -64,18 +64,19 @@ impl QueueOwner {
         }
         let former = self.former_queues(context, queue, consumer, &names);
         if names.len() <= 1 && former.is_empty() {
-            names
-                .iter()
-                .for_each(|it| _ = self.give(context, it, usize::MAX));
+            for name in &names {
+                self.give(context, name, usize::MAX);
+            }
             return;
         }
 
         names.extend(former.iter().map(|it| it.name.clone()));
-        names
-            .iter()
-            .for_each(|it| _ = context.interleaved.remove(it));
+        for name in &names {
+            context.interleaved.remove(name);
+        }
         let (plan, has_more) = self.plan(context, &names, &former);
-        if self.execute(context, &plan, &names, &former) && has_more {
+        let is_executed = self.execute(context, &plan, &names, &former);
+        if is_executed && has_more {
             let last = plan.last().map_or(names.len() - 1, |it| *it);
             context.steps.defer(&names[last], context.now);
         }
@@ -87,7 +88,7 @@ impl QueueOwner {
         context: &mut Context,
         plan: &[usize],
         names: &[Bytes],
-        former: &[Former],
+        former: &[FormerQueue],
     ) -> bool {
         let mut inherited: Vec<_> = former.iter().map(|it| &it.messages[..]).collect();
         for run in plan.chunk_by(|one, next| one == next) {
@@ -101,9 +102,9 @@ impl QueueOwner {
 
             let (due, rest) = inherited[index].split_at(run.len());
             inherited[index] = rest;
-            for messages in due.chunk_by(|one, next| one.1 == next.1) {
-                let ids: Vec<_> = messages.iter().map(|it| it.0).collect();
-                let target = &messages[0].1;
+            for messages in due.chunk_by(|(_, target), (_, next_target)| target == next_target) {
+                let ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
+                let (_, target) = &messages[0];
                 self.inherit(context, name, target, &ids);
                 if self.give(context, target, ids.len()) < ids.len() {
                     return false;
@@ -125,9 +126,9 @@ impl QueueOwner {
         consumer.is_some_and(|it| self.queues_of(context, queue, it).contains(queue))
     }
 
-    fn give(&mut self, context: &mut Context, queue: &Bytes, most: usize) -> usize {
+    fn give(&mut self, context: &mut Context, queue: &Bytes, max: usize) -> usize {
         let owned = self.queues.get_mut(queue);
-        owned.map_or(0, |it| it.give_at_most(context, most))
+        owned.map_or(0, |it| it.give_at_most(context, max))
     }
 
     /// The queues of `queue`'s group whose waiting messages go to `consumer`, now or soon.
@@ -140,10 +141,10 @@ impl QueueOwner {
         let mut names = Vec::new();
         for owned in all {
             let store = owned.store();
-            let waits = store.has_ready()
+            let has_pending = store.has_ready()
                 || owned.has_uncommitted()
                 || context.incoming.contains(owned.name());
-            if waits
+            if has_pending
                 && !owned.is_paused()
                 && (is_own(owned) || is_alone && owned.expects(context, consumer, started_at))
             {
@@ -155,7 +156,12 @@ impl QueueOwner {
 
     /// For each of the next deliveries, its queue as an index of `names`, which end with those of
     /// `former`. Also returns whether another step could plan more.
-    fn plan(&self, context: &Context, names: &[Bytes], former: &[Former]) -> (Vec<usize>, bool) {
+    fn plan(
+        &self,
+        context: &Context,
+        names: &[Bytes],
+        former: &[FormerQueue],
+    ) -> (Vec<usize>, bool) {
         let own = names[..names.len() - former.len()]
             .iter()
             .map(|it| self.lane(context, it, None));
@@ -165,8 +171,10 @@ impl QueueOwner {
         let mut lanes: Vec<Lane> = Option::from_iter(own.chain(inherited)).unwrap_or_default();
 
         let mut plan = Vec::new();
-        let most = COMPARISONS.div_ceil(names.len());
-        while plan.len() < most && !lanes.iter().any(|it| it.is_cut && it.head.is_none()) {
+        let max_deliveries = COMPARISONS.div_ceil(names.len());
+        while plan.len() < max_deliveries
+            && !lanes.iter().any(|it| it.is_truncated && it.head.is_none())
+        {
             let Some(index) = next_lane(context, &lanes).filter(|it| lanes[*it].credit > 0) else {
                 return (plan, false);
             };
@@ -182,7 +190,7 @@ impl QueueOwner {
         &'a self,
         context: &Context,
         queue: &Bytes,
-        former: Option<&'a Former>,
+        former: Option<&'a FormerQueue>,
     ) -> Option<Lane<'a>> {
         let owned = self.queues.get(queue).filter(|it| it.is_settled(context))?;
         let store = owned.store();
@@ -198,13 +206,13 @@ impl QueueOwner {
             credit: owned.free_credit(),
             may_commit: is_draining || !capacity().is_full(store),
             is_incoming: context.incoming.precedes(queue),
-            is_cut: false,
+            is_truncated: false,
         };
         if let Some(former) = former {
-            let ids = former.messages.iter().map(|it| it.0);
+            let ids = former.messages.iter().map(|(id, _)| *id);
             lane.rest = Box::new(ids.map_while(|id| Some((id, store.get(id)?))));
             lane.credit = if former.may_move { usize::MAX } else { 0 };
-            lane.is_cut = former.is_cut;
+            lane.is_truncated = former.is_truncated;
         }
         lane.advance(context.now);
         Some(lane)
@@ -213,19 +221,20 @@ impl QueueOwner {
 
 /// The lane whose head is due. Returns `None` if the due message is not ready yet.
 fn next_lane(context: &Context, lanes: &[Lane]) -> Option<usize> {
-    let heads = (0..).zip(lanes).filter_map(|(at, it)| Some((at, it.head?)));
+    let heads = (0..)
+        .zip(lanes)
+        .filter_map(|(at, lane)| Some((at, lane.head?)));
     // A message that has moved here from a former prefix was due when it moved.
     let moved = origin_of_moved(context.me);
-    let rank = |it: &Head| (it.id.origin != moved, Reverse(it.age), it.id.number);
-    let (mut index, mut head) = heads.min_by_key(|(_, it)| rank(it))?;
+    let rank = |head: &Head| (head.id.origin != moved, Reverse(head.age), head.id.number);
+    let (mut index, mut head) = heads.min_by_key(|(_, head)| rank(head))?;
 
     // After a merge of copies, queues can disagree on the order of origins, and form a circle.
     for _ in lanes {
         let earlier = (0..)
             .zip(lanes)
-            .filter(|it| it.0 != index)
-            .filter(|(_, it)| it.has_earlier(head.id));
-        match earlier.min_by_key(|(_, it)| it.head.map(|it| it.id.number)) {
+            .filter(|(at, lane)| *at != index && lane.has_earlier(head.id));
+        match earlier.min_by_key(|(_, lane)| lane.head.map(|it| it.id.number)) {
             Some((at, lane)) => {
                 head = lane.head?;
                 index = at;

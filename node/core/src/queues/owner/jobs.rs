@@ -31,7 +31,9 @@ impl QueueOwner {
     ) {
         // Ignore the report if this node no longer owns the queue. The tasks are moving to the next
         // owner, which gets the worker's next report.
-        if let Some(owned) = self.queues.get_mut(queue).filter(|_| context.owns(queue)) {
+        if let Some(owned) = self.queues.get_mut(queue)
+            && context.owns(queue)
+        {
             owned.handle_working(context, worker_id, reported, waiting);
         }
     }
@@ -47,14 +49,16 @@ impl QueueOwner {
         worker: WorkerId,
         tasks: Vec<ReportedTask>,
     ) {
+        let (worker_node, _) = worker;
+        let is_relayed = from != worker_node;
         if let Some(owned) = self.queues.get_mut(&queue) {
-            owned.handle_holding(context, worker, &tasks, from != worker.0);
+            owned.handle_holding(context, worker, &tasks, is_relayed);
         }
         // If the queue has moved, forward the list of the worker's tasks to the next owner. That
         // owner must know which delivery of each task the worker has, in case the worker reports a
         // failure.
         let to = context.owner_of(&queue);
-        if from == worker.0 && to != context.me {
+        if !is_relayed && to != context.me {
             let holding = Job::Holding {
                 queue,
                 worker,
@@ -135,7 +139,9 @@ impl QueueOwner {
             if sought.get(&task.id) == Some(&Some(task.mark)) && context.owns(queue) {
                 let owned = self.queues.all().get(queue);
                 let state = owned.and_then(|it| it.store().state(task.id));
-                expired.extend(matches!(state, None | Some(State::Dead)).then_some(task));
+                if matches!(state, None | Some(State::Dead)) {
+                    expired.push(task);
+                }
             }
         }
         for task in expired {

@@ -64,7 +64,9 @@ impl Moves {
             {
                 next.finish(context, queues);
                 unfinished += next.messages.len();
-                self.0.extend((!next.messages.is_empty()).then_some(next));
+                if !next.messages.is_empty() {
+                    self.0.push_back(next);
+                }
             }
         }
     }

@@ -32,8 +32,8 @@ impl QueueOwner {
             Some(owned) if is_owner => operated = owned.operate(context, operation),
             Some(owned) => operated = owned.operate_on_leftovers(context, operation),
             None => {
-                let is_told = context.notices.is_told(queue, ChangeSeq::MAX);
-                operated.is_partial = !is_told || is_owner && context.awaits_tasks(queue);
+                let is_witnessed = context.notices.is_witnessed_by_all(queue, ChangeSeq::MAX);
+                operated.is_partial = !is_witnessed || (is_owner && context.awaits_tasks(queue));
             }
         }
 
@@ -59,7 +59,7 @@ impl QueueOwner {
         owned.is_none_or(|it| it.feeds().is_replicated(context, change))
     }
 
-    /// The same, although the replica may still lack older tasks.
+    /// Like [`Self::is_replicated`], but the replica may still lack older tasks.
     pub(in crate::queues) fn is_acked(
         &self,
         context: &Context,
@@ -96,7 +96,7 @@ impl QueueOwner {
         };
         let tasks = store
             .iter()
-            .filter(|it| !matches!(it.1.state(), State::Delayed(_)));
+            .filter(|(_, task)| !matches!(task.state(), State::Delayed(_)));
         // Stop after the last ready task, so that a long tail of delayed tasks is not searched.
         waiting(tasks, now).take(max.min(store.ready())).collect()
     }
@@ -140,7 +140,11 @@ impl QueueOwner {
         let Some(store) = self.queues.get_active(name).map(|it| it.store()) else {
             return (Vec::new(), 0);
         };
-        let matching = || store.dead_tasks().filter(|it| has_reason(it.1, reason));
+        let matching = || {
+            store
+                .dead_tasks()
+                .filter(|(_, task)| has_reason(task, reason))
+        };
         let listed = matching().skip(range.start).take(range.len());
         let count = match reason {
             "" => store.dead(),
@@ -194,7 +198,7 @@ impl QueueOwner {
         let leftovers = incoming.reserved(owned.name()).items;
         if incoming.is_postponed(owned.name()) {
             stats.delayed += leftovers;
-        } else if !incoming.lacks_ids(owned.name()) {
+        } else if !incoming.awaits_ids(owned.name()) {
             stats.ready += leftovers;
         }
         stats
@@ -210,7 +214,7 @@ impl QueueOwner {
             (owned.name().clone(), capacity.usage(owned.store()))
         };
         let mut queues: Vec<_> = self.queues.active().map(usage).collect();
-        queues.sort_by(|a, b| b.1.total_cmp(&a.1));
+        queues.sort_by(|(_, a), (_, b)| b.total_cmp(a));
         queues.truncate(max);
         queues
     }
@@ -220,7 +224,7 @@ impl QueueOwner {
     pub(in crate::queues) fn oldest(&self, max: usize, now: Time) -> Vec<(Bytes, Time)> {
         let age = |it: &OwnedQueue| Some((it.name().clone(), it.store().longest_wait(now)?));
         let mut queues: Vec<_> = self.in_service().filter_map(age).collect();
-        queues.sort_by_key(|it| Reverse(it.1));
+        queues.sort_by_key(|(_, wait)| Reverse(*wait));
         queues.truncate(max);
         queues
     }

@@ -183,8 +183,8 @@ impl OwnedQueue {
     /// Whether the queue has no tasks, has no pushes or received pieces left to ack, and is not
     /// being handed off.
     pub(super) fn is_idle(&self) -> bool {
-        let waits = self.commits.len() > 0 || self.arrival.has_unacked();
-        self.store().len() == 0 && !waits && self.handoff.is_staying()
+        let has_unacked = self.commits.len() > 0 || self.arrival.has_unacked();
+        self.store().len() == 0 && !has_unacked && self.handoff.is_staying()
     }
 
     /// Whether the queue has no workers and no tasks, and is not paused. `is_slot_needed` says that
@@ -205,12 +205,13 @@ impl OwnedQueue {
     /// Whether this queue lets a draining node stop. A queue that the node still owns must have no
     /// tasks. Any other must be fully handed off, and have no workers registered here.
     pub(super) fn is_drained(&self, context: &Context) -> bool {
-        match context.owns(self.name()) {
-            true => self.store().len() == 0,
-            // After a hand-off, also wait until all workers have unregistered, because their nodes
-            // may still send reports here.
-            false => self.handoff.is_complete(&self.copy) && self.workers().is_empty(),
+        if context.owns(self.name()) {
+            return self.store().len() == 0;
         }
+
+        // After a hand-off, also wait until all workers have unregistered, because their nodes
+        // may still send reports here.
+        self.handoff.is_complete(&self.copy) && self.workers().is_empty()
     }
 
     /// Whether this node can drop the queue: its hand-off is complete, no worker is still
@@ -226,8 +227,8 @@ impl OwnedQueue {
         let name = self.name();
         let is_moving =
             self.arrival.has_unacked() || context.incoming.contains(name) || !context.owns(name);
-        let has_work = store.given() > 0
-            || store.has_ready() && !self.workers().is_empty() && !self.is_paused();
+        let can_deliver = store.has_ready() && !self.workers().is_empty() && !self.is_paused();
+        let has_work = store.given() > 0 || can_deliver;
         // At an edge, do not let a queue rest while it has tasks for the hub. The uplink learns of
         // such queues only through the owner's periodic checks, which skip resting queues.
         let is_outbox = store.len() > store.dead() && context.is_for_hub(name);
@@ -243,7 +244,7 @@ impl OwnedQueue {
 
     /// The number of tasks, except the unacked pushes of `node`, which that node still stores
     /// itself.
-    pub(super) fn tasks_beside(&self, node: Instance) -> usize {
+    pub(super) fn tasks_except_pushes_of(&self, node: Instance) -> usize {
         (self.store().len()).saturating_sub(self.commits.held_by(node))
     }
 
@@ -437,10 +438,10 @@ impl OwnedQueue {
 
     /// Makes failed and delayed tasks ready when their time has come.
     pub(super) fn end_pauses(&mut self, context: &mut Context) {
-        let most = context.steps.allowance();
-        let count = self.copy.states().end_pauses(most, context.now);
+        let allowance = context.steps.allowance();
+        let count = self.copy.states().end_pauses(allowance, context.now);
         context.steps.spend(count);
-        if count == most {
+        if count == allowance {
             context.steps.defer(self.name(), context.now);
         }
     }

@@ -62,7 +62,10 @@ impl Registry {
     /// All queues of the group to which `queue` belongs.
     pub(super) fn group_mut(&mut self, queue: &Bytes) -> impl Iterator<Item = &mut OwnedQueue> {
         let stem = groups::stem(queue).unwrap_or_default();
-        let later = self.queues.range_mut(stem.clone()..).map(|it| it.1);
+        let later = self
+            .queues
+            .range_mut(stem.clone()..)
+            .map(|(_, owned)| owned);
         later.take_while(move |it| it.name().starts_with(&stem))
     }
 
@@ -151,7 +154,10 @@ impl Registry {
                 owned
             }
         };
-        self.dormant -= usize::from(owned.activity_mut().wake(context.awake_time()));
+        let was_dormant = owned.activity_mut().wake(context.awake_time());
+        if was_dormant {
+            self.dormant -= 1;
+        }
         self.schedule.wake(owned.watch());
         context.start_ticking();
         owned
@@ -281,7 +287,7 @@ impl Registry {
             .chain(self.queues.range::<Bytes, _>(..=&self.turn));
         for queue in in_turn
             .take(count)
-            .map(|it| it.0.clone())
+            .map(|(name, _)| name.clone())
             .collect::<Vec<_>>()
         {
             self.get_mut(&queue);
@@ -342,12 +348,14 @@ impl Registry {
             !owned.is_empty(is_full)
                 || context.awake_time() < owned.activity().used_at() + dormant_after
         });
-        match is_used {
-            true => {}
-            false if self.get(queue).is_some_and(|it| it.store().dead() > 0) => {
-                self.evict(context, queue)
-            }
-            false => self.retire(context, queue),
+        if is_used {
+            return;
+        }
+
+        if self.get(queue).is_some_and(|it| it.store().dead() > 0) {
+            self.evict(context, queue);
+        } else {
+            self.retire(context, queue);
         }
     }
 
@@ -355,7 +363,9 @@ impl Registry {
     /// the node is still above its limit of queues, as can happen after a failover. Without that
     /// exception, one new queue would cause evictions until the node is below the limit.
     pub(super) fn evict(&mut self, context: &mut Context, queue: &Bytes) {
-        self.vacated += usize::from(self.active_len() > context.limits.queues);
+        if self.active_len() > context.limits.queues {
+            self.vacated += 1;
+        }
         self.retire(context, queue);
     }
 
@@ -398,16 +408,16 @@ impl Registry {
         }
     }
 
-    /// The names of the idle queues for which `is_meant` holds, least recently used first.
-    fn idle_by_age(&self, is_meant: impl Fn(&OwnedQueue) -> bool) -> Vec<Bytes> {
+    /// The names of the idle queues for which `is_selected` holds, least recently used first.
+    fn idle_by_age(&self, is_selected: impl Fn(&OwnedQueue) -> bool) -> Vec<Bytes> {
         let mut idle: Vec<_> = self
             .queues
             .values()
-            .filter(|it| it.is_idle() && is_meant(it))
+            .filter(|it| it.is_idle() && is_selected(it))
             .map(|it| (it.activity().used_at(), it.name()))
             .collect();
         idle.sort_unstable();
-        idle.into_iter().map(|it| it.1.clone()).collect()
+        idle.into_iter().map(|(_, name)| name.clone()).collect()
     }
 
     /// Removes these empty queues before their finished ids have expired, and notes that these ids
@@ -425,7 +435,9 @@ impl Registry {
     fn drop_queue(&mut self, context: &mut Context, queue: &Bytes) {
         if let Some(mut owned) = self.queues.remove(queue) {
             assert_eq!(owned.store().len(), 0, "no task is dropped unnoticed");
-            self.dormant -= usize::from(owned.activity().is_dormant());
+            if owned.activity().is_dormant() {
+                self.dormant -= 1;
+            }
             self.schedule.remove(owned.watch());
             invariant("an owner without queues uses no budget", || {
                 !self.queues.is_empty() || self.usage().open_bytes + self.usage().dead_bytes == 0

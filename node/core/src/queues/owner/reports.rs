@@ -50,7 +50,7 @@ impl QueueOwner {
                 .workers()
                 .of_node(node)
                 .into_iter()
-                .map(|it| it.1)
+                .map(|(_, worker)| worker)
                 .filter(|worker| !listed.contains(&(queue, *worker)));
             let end = |worker| Registration::end(queue.clone(), worker, Vec::new(), u64::MAX);
             gone.extend(missing.map(end));
@@ -132,8 +132,17 @@ impl QueueOwner {
         worker_id: WorkerId,
         is_news: impl FnOnce(&OwnedQueue) -> bool,
     ) -> Option<Instance> {
-        let to = Some(context.owner_of(queue)).filter(|to| *to != context.me)?;
-        let passes_on = || to != from && self.queues.get(queue).is_none_or(is_news);
-        (worker_id.0 == from || passes_on()).then_some(to)
+        let to = context.owner_of(queue);
+        if to == context.me {
+            return None;
+        }
+
+        let (worker_node, _) = worker_id;
+        if from == worker_node {
+            return Some(to);
+        }
+
+        let forwards_again = to != from && self.queues.get(queue).is_none_or(is_news);
+        forwards_again.then_some(to)
     }
 }

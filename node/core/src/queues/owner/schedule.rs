@@ -55,15 +55,14 @@ impl Schedule {
     /// The name of an idle queue that the tick must check again, because one of its delayed tasks
     /// is due at `now`.
     pub(super) fn next_alarm(&self, now: Time) -> Option<Bytes> {
-        self.alarms
-            .first()
-            .filter(|it| it.0 <= now)
-            .map(|it| it.1.clone())
+        let (at, queue) = self.alarms.first()?;
+        (*at <= now).then(|| queue.clone())
     }
 
     pub(super) fn wake(&mut self, watched: Watched<'_>) {
         let Watched { queue, watch } = watched;
-        if !std::mem::replace(&mut watch.is_awake, true) {
+        if !watch.is_awake {
+            watch.is_awake = true;
             self.awake.insert(queue.clone());
             if let Some(at) = watch.alarm.take() {
                 self.alarms.remove(&(at, queue.clone()));
@@ -74,7 +73,8 @@ impl Schedule {
     /// Lets the tick skip an idle queue until the queue changes, or at most until the time `until`.
     pub(super) fn rest(&mut self, watched: Watched<'_>, until: Option<Time>) {
         let Watched { queue, watch } = watched;
-        if std::mem::take(&mut watch.is_awake) {
+        if watch.is_awake {
+            watch.is_awake = false;
             self.awake.remove(queue);
             self.alarms.extend(until.map(|at| (at, queue.clone())));
             watch.alarm = until;

@@ -38,8 +38,8 @@ impl Strays {
     }
 
     fn free(&self, context: &Context) -> usize {
-        let most = context.limits.queues.min(context.limits.unused_queues) / 2;
-        most.saturating_sub(self.names.len())
+        let max_strays = context.limits.queues.min(context.limits.unused_queues) / 2;
+        max_strays.saturating_sub(self.names.len())
     }
 
     /// Whether there is room for another stray queue: one with no worker, and only tasks without a

@@ -48,17 +48,27 @@ pub(super) struct Acked {
 
 impl Acked {
     /// Adds a client that has pushed the task again to those that wait for its ack. Returns the
-    /// waiter that is removed for it, if any. The flag is `true` if that waiter was evicted from a
-    /// full list and must get an error, and `false` if it was the same client's earlier try.
-    pub(super) fn add_waiter(&mut self, waiter: Waiter) -> Option<(Waiter, bool)> {
+    /// waiter that is removed for it, if any.
+    pub(super) fn add_waiter(&mut self, waiter: Waiter) -> Option<RemovedWaiter> {
         let is_same = |it: &Waiter| it.client == waiter.client && it.id.id == waiter.id.id;
-        let replaced = match self.waiters.iter().position(is_same) {
-            Some(at) => Some((self.waiters.remove(at), false)),
-            None => (self.waiters.len() >= MAX_WAITERS).then(|| (self.waiters.remove(0), true)),
+        let removed = match self.waiters.iter().position(is_same) {
+            Some(at) => Some(RemovedWaiter::Superseded(self.waiters.remove(at))),
+            None if self.waiters.len() >= MAX_WAITERS => {
+                Some(RemovedWaiter::Evicted(self.waiters.remove(0)))
+            }
+            None => None,
         };
         self.waiters.push(waiter);
-        replaced
+        removed
     }
+}
+
+/// A waiter that has made way for a repeated push.
+pub(super) enum RemovedWaiter {
+    /// The same client's earlier try, which needs no answer.
+    Superseded(Waiter),
+    /// The oldest waiter of a full list, which must get an error.
+    Evicted(Waiter),
 }
 
 /// A client that waits for the ack of a task that it has pushed.

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use super::Outcome;
 use super::acked::Waiter;
 use super::outgoing::{Push, Source};
-use super::shares::{Shares, Usage};
+use super::shares::{Fullness, Shares, Usage};
 use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::output::{Inner, Output, PublishError, PushError, Receipt};
@@ -91,12 +91,13 @@ impl Budget {
     /// Whether the limits on uncommitted tasks let the node read more pushes from this client's
     /// socket. For a restricted client, [`Self::has_share`] must be true as well.
     pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
-        let pusher = self.pushers.get(&client);
-        pusher.is_none_or(|pusher| {
-            // Only its next push shows whether the client pushes to one of the stuck queues.
-            let may_try = self.is_stuck() && pusher.takes_errors && pusher.used.is_empty();
-            may_try || !pusher.used.is_full(limits) && pusher.used.fits(self.usage(limits))
-        })
+        let Some(pusher) = self.pushers.get(&client) else {
+            return true;
+        };
+
+        // Only its next push shows whether the client pushes to one of the stuck queues.
+        let may_try = self.is_stuck() && pusher.takes_errors && pusher.used.is_empty();
+        may_try || (!pusher.used.is_full(limits) && pusher.used.fits(self.usage(limits)))
     }
 
     fn is_stuck(&self) -> bool {
@@ -104,7 +105,7 @@ impl Budget {
     }
 
     pub(in crate::queues) fn is_at_hard_limit(&self, limits: &Limits) -> bool {
-        self.fullness(limits) == 2
+        self.fullness(limits) == Fullness::AtHardLimit
     }
 
     /// Notes whether the node stays at its hard limit. Call it once a second.
@@ -149,13 +150,15 @@ impl Budget {
     /// so that the node may read from its socket. The driver is not notified when this becomes true
     /// again, so it must poll.
     pub(super) fn has_share(&self, client: ClientId, limits: &Limits) -> bool {
-        let pusher = self.pushers.get(&client).zip(self.share(client, limits));
-        pusher.is_none_or(|(it, share)| it.used.fits(share))
+        match (self.pushers.get(&client), self.share(client, limits)) {
+            (Some(pusher), Some(share)) => pusher.used.fits(share),
+            _ => true,
+        }
     }
 
     pub(super) fn has_used_share(&self, client: ClientId, limits: &Limits) -> bool {
         self.share(client, limits)
-            .is_some_and(|it| it.fullness() == 2)
+            .is_some_and(|it| it.fullness() == Fullness::AtHardLimit)
     }
 
     /// Whether `client` may push another task to a queue. `used` counts this client's uncommitted
@@ -170,7 +173,7 @@ impl Budget {
     ) -> bool {
         let fits = |usage: Usage| {
             let is_small = queue_bytes < usage.limit / QUEUE_SHARES;
-            is_small && usage.fullness() < 2 || used.fits(usage)
+            (is_small && usage.fullness() < Fullness::AtHardLimit) || used.fits(usage)
         };
         !used.is_full(limits)
             && fits(self.usage(limits))
@@ -202,7 +205,7 @@ impl Budget {
         limits.pusher_tasks *= 2;
         limits.pusher_bytes *= 2;
         let pusher = self.pushers.get(&client);
-        pusher.is_some_and(|it| it.used.is_full(&limits)) || self.fullness(&limits) == 2
+        pusher.is_some_and(|it| it.used.is_full(&limits)) || self.is_at_hard_limit(&limits)
     }
 
     pub(super) fn pushed_bytes(&self) -> usize {
@@ -228,7 +231,9 @@ impl Budget {
             }
             Source::Publisher { receipt, .. } => {
                 self.grouped_bytes += bytes;
-                self.awaited += usize::from(receipt.is_some());
+                if receipt.is_some() {
+                    self.awaited += 1;
+                }
             }
         }
     }
@@ -273,14 +278,14 @@ impl Budget {
     }
 
     /// Stops counting the memory of one task, answers the clients that wait for its ack, and
-    /// resumes the reading from its pusher if that has room again. `fullness` is above 0 if the
-    /// node's budget was used up before this batch of tasks was released.
+    /// resumes the reading from its pusher if that has room again. `fullness` is the state of the
+    /// node's budget before this batch of tasks was released.
     fn release_one(
         &mut self,
         context: &mut Context,
         push: Push,
         outcome: Outcome,
-        fullness: usize,
+        fullness: Fullness,
     ) {
         let bytes = push.cost();
         let has_failed = outcome == Outcome::Unreplicated;
@@ -299,10 +304,12 @@ impl Budget {
             }
             Source::Publisher { receipt, .. } => {
                 self.grouped_bytes -= bytes;
-                self.awaited -= usize::from(receipt.is_some());
-                let error = has_failed.then_some(PublishError::Late);
-                let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, error)));
-                return context.outputs.extend(answer);
+                if let Some(receipt) = receipt {
+                    self.awaited -= 1;
+                    let answer = Inner::GroupHas(receipt, has_failed.then_some(PublishError::Late));
+                    context.outputs.push_back(Output::Inner(answer));
+                }
+                return;
             }
         };
         self.bytes -= bytes;
@@ -315,15 +322,14 @@ impl Budget {
             let was_full = used.is_full(&context.limits);
             used.remove(bytes);
             let has_room = was_full && !used.is_full(&context.limits);
-            if has_room || fullness > 0 && used.is_empty() {
+            if has_room || (fullness >= Fullness::AtLimit && used.is_empty()) {
                 context.outputs.push_back(Output::Client(client));
             }
         }
     }
 
-    /// How full the node's memory budget for uncommitted tasks is: 0 below the limit, 1 from the
-    /// limit on, and 2 from twice the limit on.
-    fn fullness(&self, limits: &Limits) -> usize {
+    /// How full the node's memory budget for uncommitted tasks is.
+    fn fullness(&self, limits: &Limits) -> Fullness {
         self.usage(limits).fullness()
     }
 
@@ -357,13 +363,13 @@ impl Used {
     /// of a memory budget that it shares with other connections.
     fn fits(&self, usage: Usage) -> bool {
         match usage.fullness() {
-            0 => true,
+            Fullness::BelowLimit => true,
             // The shared budget is used up. Accept a task only from a client that has no
             // uncommitted task, so that every client still makes progress.
-            1 => self.is_empty(),
+            Fullness::AtLimit => self.is_empty(),
             // At twice the budget, accept no task at all. If each client could still push one task,
             // an endless series of new connections would use unlimited memory.
-            _ => false,
+            Fullness::AtHardLimit => false,
         }
     }
 

@@ -18,30 +18,30 @@ use crate::queues::context::Context;
 pub(super) const MAX_GROUPED_TASKS: usize = 100_000;
 const MAX_GROUPED_BYTES: usize = 64 << 20;
 
-/// Publishers are slowed at so many quarters of the budget. The rest stays free for the messages of
-/// those that cannot wait.
+/// Publishers are slowed when this many quarters of the budget are used. The rest stays free for
+/// the messages of publishers that cannot wait.
 const SLOWING_QUARTERS: usize = 3;
 
 /// The last read of each slowed publisher is stored, up to this multiple of the budget.
-const MOST_BUDGETS: usize = 4;
+const MAX_BUDGETS: usize = 4;
 
 impl Pushes {
     /// Sends published messages to the owners of their groups' queues. A message without room is
-    /// dropped, unless `is_patient` lets it wait.
+    /// dropped, unless `waits_for_room` lets it wait.
     pub(in crate::queues) fn handle_grouped(
         &mut self,
         context: &mut Context,
         messages: &[Grouped],
-        is_patient: bool,
+        waits_for_room: bool,
     ) {
         let mut queues = BTreeSet::new();
         for message in messages {
             let queue = &message.queue;
             let receipt = message.receipt;
-            if is_patient || self.admit_grouped(context, message) {
+            if waits_for_room || self.admit_grouped(context, message) {
                 let source = Source::Publisher {
                     receipt,
-                    is_patient,
+                    waits_for_room,
                 };
                 self.add(context, source, queue.clone(), &message.body);
                 queues.insert(queue);
@@ -59,15 +59,15 @@ impl Pushes {
     /// Whether a message has room. Slows its publisher if the room is running out.
     fn admit_grouped(&mut self, context: &mut Context, message: &Grouped) -> bool {
         let queue = &message.queue;
-        let Some(client) = message
-            .publisher
-            .filter(|_| self.is_slowing(context, queue))
-        else {
-            return !self.is_group_full(context, queue, message.receipt.is_some());
-        };
-        self.slowed.insert((client, queue.clone()));
-        context.start_ticking();
-        self.budget.grouped_bytes() / MOST_BUDGETS < context.limits.uncommitted_bytes
+        if let Some(client) = message.publisher
+            && self.is_slowing(context, queue)
+        {
+            self.slowed.insert((client, queue.clone()));
+            context.start_ticking();
+            return self.budget.grouped_bytes() / MAX_BUDGETS < context.limits.uncommitted_bytes;
+        }
+
+        !self.is_group_full(context, queue, message.receipt.is_some())
     }
 
     /// Whether this node has no room for a further message to a group. One that `is_acked` is also
@@ -81,8 +81,8 @@ impl Pushes {
         let outgoing = self.queues.get(queue);
         let size = outgoing.map(Outgoing::size).unwrap_or_default();
         let is_large = size.items >= MAX_GROUPED_TASKS || size.bytes >= MAX_GROUPED_BYTES;
-        is_acked && outgoing.is_some_and(Outgoing::is_full)
-            || is_large && outgoing.is_some_and(|it| it.was_full_lately(context.awake_time()))
+        (is_acked && outgoing.is_some_and(Outgoing::is_full))
+            || (is_large && outgoing.is_some_and(|it| it.was_full_recently(context.awake_time())))
             || size.bytes >= self.share_of(context.limits.uncommitted_bytes)
     }
 
@@ -109,7 +109,7 @@ impl Pushes {
         self.slowed
             .range((client, Bytes::new())..)
             .next()
-            .is_some_and(|it| it.0 == client)
+            .is_some_and(|(slowed, _)| *slowed == client)
     }
 
     /// Lets the publishers continue whose groups have caught up, are full or have stalled.

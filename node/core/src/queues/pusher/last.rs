@@ -38,7 +38,9 @@ impl Pushes {
             };
             let marked = outgoing.up_to(self.marked).last().map(|it| it.task.number);
             let owner = context.owner_of(queue);
-            if let Some(number) = newest.max(marked).filter(|_| context.mesh.is_live(owner)) {
+            if let Some(number) = newest.max(marked)
+                && context.mesh.is_live(owner)
+            {
                 let queue = queue.clone();
                 context.send(owner, Message::LastTasks { queue, number });
             }

@@ -40,11 +40,11 @@ pub(super) enum Source {
     /// A DEALER or REQ socket, which waits for an ack of its push.
     Acked(ClientId, Box<Acked>),
     /// A publisher whose message goes to a group. If the publisher waits for an ack, `receipt`
-    /// identifies the message to ack. With `is_patient`, the message waits for room in a full group
-    /// instead of failing.
+    /// identifies the message to ack. With `waits_for_room`, the message waits for room in a full
+    /// group instead of failing.
     Publisher {
         receipt: Option<Receipt>,
-        is_patient: bool,
+        waits_for_room: bool,
     },
 }
 
@@ -150,13 +150,13 @@ impl Outgoing {
     }
 
     /// Whether the queue is full, even if its consumers make room for some tasks now and then.
-    pub(super) fn was_full_lately(&self, now: Awake) -> bool {
+    pub(super) fn was_full_recently(&self, now: Awake) -> bool {
         self.is_full || self.full_at.is_some_and(|at| now < at + GROUP_FULL_FOR)
     }
 
     /// Whether the queue has room, and commits tasks.
     pub(super) fn is_advancing(&self, now: Awake) -> bool {
-        !self.was_full_lately(now) && now < self.progress_at + GROUP_STALLED_AFTER
+        !self.was_full_recently(now) && now < self.progress_at + GROUP_STALLED_AFTER
     }
 
     /// For how long its tasks have waited without a commit.
@@ -164,7 +164,8 @@ impl Outgoing {
         now.since(self.progress_at)
     }
 
-    /// Another queue of its group commits tasks, behind which these may have to wait.
+    /// Notes that another queue of the same group has committed tasks. This counts as progress,
+    /// because the tasks of this queue may have to wait behind them.
     pub(super) fn note_progress(&mut self, now: Awake) {
         self.progress_at = now;
     }
@@ -177,16 +178,17 @@ impl Outgoing {
             return Vec::new();
         }
         self.full_at = Some(now);
-        if std::mem::replace(&mut self.is_full, true) {
+        if self.is_full {
             return Vec::new();
         }
+        self.is_full = true;
         let receipts = self
             .tasks
             .iter_mut()
             .filter_map(|push| match &mut push.source {
                 Source::Publisher {
                     receipt,
-                    is_patient: false,
+                    waits_for_room: false,
                 } => receipt.take(),
                 _ => None,
             });
@@ -212,9 +214,12 @@ impl Outgoing {
     /// task that is not from an edge. A task from an edge keeps the edge's id, so its local number
     /// is never finished, and would leave a gap in the queue's finished ids.
     pub(super) fn newest_own(&self) -> Option<u64> {
-        self.tasks.back().map(|push| {
-            push.previous_at_edge()
-                .map_or(push.task.number, |_| push.previous)
+        let push = self.tasks.back()?;
+        let is_from_edge = push.previous_at_edge().is_some();
+        Some(if is_from_edge {
+            push.previous
+        } else {
+            push.task.number
         })
     }
 
@@ -353,7 +358,8 @@ impl Outgoing {
     /// Counts all tasks as unsent if the queue has a new owner.
     pub(super) fn follow_owner(&mut self, context: &Context, queue: &Bytes) {
         let owner = context.owner_of(queue);
-        if std::mem::replace(&mut self.owner, owner) != owner {
+        if self.owner != owner {
+            self.owner = owner;
             self.is_full = false;
             self.progress_at = context.awake_time();
             self.rewind();

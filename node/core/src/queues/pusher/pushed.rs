@@ -12,8 +12,8 @@ pub(super) fn task(chunk: &Bytes, span: &Span) -> Result<(Bytes, Bytes), String>
     let mut all = frames(chunk, range.clone());
     let first = all.next().map(|(_, body)| body);
     let queue = first.clone().map_or(Bytes::new(), |body| chunk.slice(body));
-    if let Some(wrong) = wrong_queue_name(&queue) {
-        return Err(wrong);
+    if let Some(error) = wrong_queue_name(&queue) {
+        return Err(error);
     }
     let start = first.map_or(range.end, |body| body.end);
     Ok((

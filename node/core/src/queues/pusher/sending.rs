@@ -49,30 +49,28 @@ impl Pushes {
     /// Notes a commit in `queue` for all queues of its group.
     pub(super) fn share_progress(&mut self, context: &Context, queue: &Bytes) {
         if let Some(stem) = groups::stem(queue) {
-            let queues = self.group_mut(&stem);
-            for (_, it) in queues {
-                it.note_progress(context.awake_time());
+            for (_, outgoing) in self.group_mut(&stem) {
+                outgoing.note_progress(context.awake_time());
             }
         }
     }
 
     fn group_mut(&mut self, stem: &Bytes) -> impl Iterator<Item = (&Bytes, &mut Outgoing)> {
         let queues = self.queues.range_mut::<Bytes, _>(stem..);
-        queues.take_while(move |it| it.0.starts_with(stem))
+        queues.take_while(move |(queue, _)| queue.starts_with(stem))
     }
 
     fn send_group(&mut self, context: &mut Context, stem: &Bytes) {
         let mut queues = Vec::from_iter(self.group_mut(stem));
         let mut unsent: BTreeSet<_> = queues
             .iter()
-            .map(|it| it.1.first_unsent())
             .enumerate()
-            .filter_map(|(index, it)| Some((it?, index)))
+            .filter_map(|(index, (_, outgoing))| Some((outgoing.first_unsent()?, index)))
             .collect();
 
         while let Some((_, index)) = unsent.pop_first() {
             let (queue, outgoing) = &mut queues[index];
-            let end = unsent.first().map_or(u64::MAX, |it| it.0);
+            let end = unsent.first().map_or(u64::MAX, |(number, _)| *number);
             outgoing.send(context, queue, end);
             match outgoing.first_unsent() {
                 Some(number) if number > end => {
@@ -123,7 +121,9 @@ impl Pushes {
         let mut unsent = Vec::new();
         for (queue, outgoing) in &mut self.queues {
             rewind(context, queue, outgoing);
-            unsent.extend(outgoing.first_unsent().map(|_| queue.clone()));
+            if outgoing.first_unsent().is_some() {
+                unsent.push(queue.clone());
+            }
         }
         self.send_sorted(context, &unsent);
     }

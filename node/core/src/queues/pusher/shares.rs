@@ -39,10 +39,23 @@ pub(super) struct Usage {
     pub(super) limit: usize,
 }
 
+/// How far the uncommitted tasks have used up a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fullness {
+    BelowLimit,
+    /// The tasks have reached the limit, but not twice the limit.
+    AtLimit,
+    /// The tasks have reached twice the limit.
+    AtHardLimit,
+}
+
 impl Usage {
-    /// Returns 0 if `bytes` is below `limit`, 1 from the limit on, and 2 from twice the limit on.
-    pub(super) fn fullness(self) -> usize {
-        (self.bytes / self.limit).min(2)
+    pub(super) fn fullness(self) -> Fullness {
+        match self.bytes / self.limit {
+            0 => Fullness::BelowLimit,
+            1 => Fullness::AtLimit,
+            _ => Fullness::AtHardLimit,
+        }
     }
 }
 

@@ -30,11 +30,11 @@ pub(in crate::queues) struct Spares {
 struct Spare {
     copy: QueueCopy,
     former: Former,
-    fate: Fate,
+    disposition: Disposition,
 }
 
 #[derive(Debug)]
-enum Fate {
+enum Disposition {
     /// The copy is merged into this node's own queue. It is either the replica of a dead owner, or
     /// a parked copy that is needed again.
     Merge(Reader),
@@ -54,7 +54,7 @@ impl Spares {
         let spare = Spare {
             copy,
             former,
-            fate: Fate::Merge(Reader::new()),
+            disposition: Disposition::Merge(Reader::new()),
         };
         self.promoted.push((queue.clone(), spare.open()));
         self.add(queue, spare);
@@ -73,7 +73,7 @@ impl Spares {
         let mut spare = Spare {
             copy,
             former,
-            fate: Fate::Drop { owner, parks },
+            disposition: Disposition::Drop { owner, parks },
         };
         spare.clear_held();
         self.add(queue, spare);
@@ -93,8 +93,8 @@ impl Spares {
     pub(in crate::queues) fn promote_parked(&mut self) {
         for (queue, spares) in &mut self.queues {
             for spare in spares {
-                if let Fate::Drop { parks: true, .. } = spare.fate {
-                    spare.fate = Fate::Merge(Reader::new());
+                if let Disposition::Drop { parks: true, .. } = spare.disposition {
+                    spare.disposition = Disposition::Merge(Reader::new());
                     self.promoted.push((queue.clone(), spare.open()));
                 }
             }
@@ -194,7 +194,7 @@ impl Spares {
 
 impl Spare {
     fn is_merged(&self) -> bool {
-        matches!(self.fate, Fate::Merge(_))
+        matches!(self.disposition, Disposition::Merge(_))
     }
 
     fn stores(&self) -> impl Iterator<Item = &Store> {
@@ -223,10 +223,14 @@ impl Spare {
         queue: &Bytes,
         replica_of: impl Fn(Instance, &Bytes) -> Option<&'a QueueCopy>,
     ) -> (Option<Piece>, bool) {
-        let Self { copy, former, fate } = self;
+        let Self {
+            copy,
+            former,
+            disposition,
+        } = self;
         let is_refilled = former.refill(copy);
-        match fate {
-            Fate::Merge(reader) => {
+        match disposition {
+            Disposition::Merge(reader) => {
                 if is_refilled {
                     *reader = Reader::new();
                 }
@@ -237,12 +241,12 @@ impl Spare {
                 copy.apply(&Change::Gone(read.piece.ids().collect()), context.now);
                 (Some(read.piece), read.is_last && former.stores().is_empty())
             }
-            Fate::Drop { owner, parks } => {
+            Disposition::Drop { owner, parks } => {
                 let tasks: Vec<_> = copy
                     .store
                     .iter()
                     .take(context.steps.allowance())
-                    .map(|it| it.0)
+                    .map(|(id, _)| id)
                     .collect();
                 context.steps.spend(tasks.len());
 
@@ -250,9 +254,10 @@ impl Spare {
                 // tasks in the queue's current replica. When an owner restarts the replication,
                 // only the old tasks move to this copy, while their keys and ids stay in the
                 // replica.
-                let ids = replica_of(*owner, queue)
-                    .filter(|_| copy.deduplication.is_empty())
-                    .unwrap_or(copy);
+                let ids = match replica_of(*owner, queue) {
+                    Some(replica) if copy.deduplication.is_empty() => replica,
+                    _ => &*copy,
+                };
                 let moved: Vec<_> = tasks
                     .iter()
                     .filter(|id| !ids.finished.contains(**id))

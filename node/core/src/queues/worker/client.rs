@@ -40,7 +40,7 @@ pub(super) struct Worker {
     credits: Credits,
     in_flight: Tasks,
     /// Counts the tasks that have arrived for this worker, to number them in order of arrival.
-    given: ArrivalSeq,
+    last_arrival: ArrivalSeq,
     backlog: Backlog,
     silent: Silent,
     /// The other connections of the worker's socket, which may connect to several nodes.
@@ -145,7 +145,8 @@ impl Worker {
     ) -> Result<bool, String> {
         self.starting.note_registered(context.now);
         let is_changed = self.credits.set(queue, credit)?;
-        Ok(self.note_late(queue, context.rule(queue).time, context.now) || is_changed)
+        let has_late_tasks = self.note_late(queue, context.rule(queue).time, context.now);
+        Ok(is_changed || has_late_tasks)
     }
 
     /// Flags the worker's tasks of `queue` as late if they have exceeded the timeout `time`, which
@@ -153,15 +154,15 @@ impl Worker {
     /// not yet written to a worker that does not ack, because the worker will still get them.
     fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
         let unwritten = self.backlog.unwritten(&self.silent);
-        let late = self
-            .in_flight
-            .iter_mut()
-            .filter(|(id, _)| !unwritten.contains(id))
-            .map(|(_, it)| it)
-            .filter(|task| {
-                !task.is_late && !task.is_held && task.queue == *queue && task.late_at(time) <= now
-            });
-        late.map(|it| it.is_late = true).count() > 0
+        let mut has_flagged = false;
+        for (id, task) in &mut self.in_flight {
+            let is_exempt = unwritten.contains(id) || task.is_late || task.is_held;
+            if !is_exempt && task.queue == *queue && task.late_at(time) <= now {
+                task.is_late = true;
+                has_flagged = true;
+            }
+        }
+        has_flagged
     }
 
     /// Unregisters from a queue. Returns whether the worker was registered.
@@ -175,12 +176,12 @@ impl Worker {
     pub(super) fn registration(&self, key: WorkerKey, is_closed: bool) -> Registration {
         let queue = key.queue;
         let credit = self.credits.get(&queue);
-        let takes_none = is_closed || self.is_blocked(&queue);
+        let is_suspended = is_closed || self.is_blocked(&queue);
         Registration {
-            credit: credit.filter(|_| !takes_none).unwrap_or(0),
+            credit: if is_suspended { 0 } else { credit.unwrap_or(0) },
             affinity: self.credits.affinity(&queue),
-            silent: self.silent.is_of(&queue) || credit.is_none() && self.has_unwritten(&queue),
-            leaves: takes_none && credit.is_some(),
+            silent: self.silent.has_queue(&queue) || credit.is_none() && self.has_unwritten(&queue),
+            leaves: is_suspended && credit.is_some(),
             holding: self.holding(&queue),
             heard: self.credits.last_seq(&queue, key.owner).0,
             queue,
@@ -209,7 +210,9 @@ impl Worker {
     /// or must run a task alone that is suspected of crashing workers.
     fn is_blocked(&self, queue: &Bytes) -> bool {
         let is_behind = self.backlog.is_full() || self.silent.recalled().contains(queue);
-        self.is_stalled || is_behind || self.isolation.excludes(queue) && !self.silent.is_of(queue)
+        self.is_stalled
+            || is_behind
+            || self.isolation.excludes(queue) && !self.silent.has_queue(queue)
     }
 
     /// Records `seq` as the sequence number of the last delivery of tasks from `owner`. Returns
@@ -240,17 +243,19 @@ impl Worker {
         if queue.starts_with(GROUP) {
             task.body = plain(&task.body).into();
         }
-        self.given = self.given.next();
+        self.last_arrival = self.last_arrival.next();
 
         let in_flight = self
             .in_flight
             .entry(task.id)
-            .or_insert_with(|| InFlight::new(queue, self.given, now));
-        let is_silent = self.silent.is_of(queue);
+            .or_insert_with(|| InFlight::new(queue, self.last_arrival, now));
+        let is_silent = self.silent.has_queue(queue);
         in_flight.is_held = !is_silent && self.isolation.holds(&task);
-        in_flight.times += u32::from(!in_flight.is_held);
+        if !in_flight.is_held {
+            in_flight.deliveries += 1;
+        }
         in_flight.note_mark(task.attempt.mark());
-        in_flight.at = now;
+        in_flight.timeout_started_at = now;
         in_flight.given_at = now;
         in_flight.is_late = false;
         in_flight.reported = None;
@@ -258,8 +263,8 @@ impl Worker {
             return self.backlog.enqueue_plain(task, owner);
         }
         if in_flight.is_held {
-            self.isolation
-                .hold(task, owner, in_flight.number < self.given);
+            let was_assigned = in_flight.number < self.last_arrival;
+            self.isolation.hold(task, owner, was_assigned);
             return false;
         }
         self.backlog.enqueue(task, owner)
@@ -270,8 +275,8 @@ impl Worker {
     pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, ArrivalSeq)> {
         let in_flight = self.in_flight.get_mut(&id)?;
         let ended = (in_flight.queue.clone(), in_flight.number);
-        in_flight.times = in_flight.times.saturating_sub(1);
-        if in_flight.times == 0 {
+        in_flight.deliveries = in_flight.deliveries.saturating_sub(1);
+        if in_flight.deliveries == 0 {
             self.in_flight.remove(&id);
             // Drop any redelivery of the task that this node still holds back from the worker. It
             // is needless, because the worker has now reported the task's outcome.
@@ -285,7 +290,7 @@ impl Worker {
     pub(super) fn reclaim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
         self.in_flight.entry(task.id).or_insert_with(|| {
             let mut reclaimed = InFlight::new(queue, ArrivalSeq::RECLAIMED, now);
-            reclaimed.times = 1;
+            reclaimed.deliveries = 1;
             reclaimed.reported = Some(task.mark);
             reclaimed.note_mark(task.mark);
             reclaimed
@@ -389,15 +394,16 @@ impl Worker {
     }
 
     /// Returns tasks that this node holds back from the worker to their queues' owners, as
-    /// undelivered. `is_meant` selects the tasks by id and queue.
+    /// undelivered. `is_selected` selects the tasks by id and queue.
     pub(super) fn return_held(
         &mut self,
         context: &mut Context,
         client: ClientId,
-        is_meant: impl Fn(TaskId, &Bytes) -> bool,
+        is_selected: impl Fn(TaskId, &Bytes) -> bool,
     ) {
         let tasks = &mut self.in_flight;
-        self.isolation.return_held(context, client, tasks, is_meant);
+        self.isolation
+            .return_held(context, client, tasks, is_selected);
     }
 
     /// Restarts the timeout of a task that the worker reports as still running. If the worker has
@@ -413,11 +419,11 @@ impl Worker {
             // Drop the redelivery of the task that this node holds back. The worker is still
             // running the task from an earlier delivery, maybe over another connection.
             in_flight.is_held = false;
-            in_flight.times = in_flight.times.max(1);
+            in_flight.deliveries = in_flight.deliveries.max(1);
             self.isolation.cancel(task.id);
         }
 
-        in_flight.at = context.now;
+        in_flight.timeout_started_at = context.now;
         in_flight.is_late = false;
         if in_flight.reported != Some(task.mark) {
             in_flight.began_at = context.now;
@@ -437,10 +443,10 @@ impl Worker {
     pub(super) fn send_marks(&self, context: &mut Context, key: &WorkerKey, only: Option<TaskId>) {
         let queue = &key.queue;
         let in_flight = &self.in_flight;
-        let ids = only.map_or_else(
-            || in_flight.keys().copied().collect::<Vec<_>>(),
-            |id| vec![id],
-        );
+        let ids = match only {
+            Some(id) => vec![id],
+            None => in_flight.keys().copied().collect(),
+        };
         let reported = |id: TaskId| {
             let task = in_flight
                 .get(&id)
@@ -466,7 +472,8 @@ impl Worker {
             return false;
         }
         let is_first = self.progress.note(number);
-        !self.send_progress(context, client) && is_first
+        let is_sent = self.send_progress(context, client);
+        is_first && !is_sent
     }
 
     /// Sends the worker's progress to the queues' owners, which restarts its tasks' timeouts.
@@ -486,11 +493,11 @@ impl Worker {
         // If the worker does not ack, leave out the tasks that were never written to its socket,
         // because they cannot have crashed it.
         let unwritten = self.backlog.unwritten(&self.silent);
-        let mut had = Vec::from_iter(&self.in_flight);
-        had.sort_unstable_by_key(|(id, it)| (it.number, **id));
-        had.retain(|(id, _)| !unwritten.contains(id));
+        let mut tasks = Vec::from_iter(&self.in_flight);
+        tasks.sort_unstable_by_key(|(id, it)| (it.number, **id));
+        tasks.retain(|(id, _)| !unwritten.contains(id));
 
-        let why = match had.len() {
+        let why = match tasks.len() {
             1 => FailureKind::CrashedAlone,
             _ => FailureKind::Crashed,
         };
@@ -500,7 +507,7 @@ impl Worker {
             .chain(self.in_flight.values().map(|it| &it.queue))
             .map(|it| (it.clone(), Vec::new()))
             .collect();
-        for (id, InFlight { queue, .. }) in had {
+        for (id, InFlight { queue, .. }) in tasks {
             queues.entry(queue.clone()).or_default().push(*id);
         }
         (queues, why)

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::Workers;
 use super::relayed::Route;
 use super::reports::{WorkerKey, send_failed, send_holding};
+use super::unmatched::SearchStart;
 use crate::mesh::{ClientId, Instance, Mesh, WorkerId};
 use crate::names::groups::GROUP;
 use crate::output::{Inner, Output};
@@ -67,15 +68,16 @@ impl Workers {
 
     /// Handles a report about a task that the client has not received over this connection. Passes
     /// the report to the connection that has the task, or searches all nodes for the task.
-    pub(super) fn end_elsewhere(
+    pub(super) fn forward_report(
         &mut self,
         context: &mut Context,
         by: Reporter,
         task: ReportedTask,
         outcome: Outcome,
     ) {
-        let client = by.at.1;
+        let (_, client) = by.at;
         let ended = (task, outcome);
+        let (_, outcome) = &ended;
         self.remember(&by, &ended);
 
         // Create the worker's state if it has none yet, because this report can be the first
@@ -85,7 +87,7 @@ impl Workers {
         if let Some((node, worker)) = sibling.filter(|(node, _)| context.mesh.live().contains(node))
         {
             self.unmatched
-                .add(context, &by, task, ended.1.clone(), true);
+                .add(context, &by, task, outcome.clone(), SearchStart::Later);
             let route = Route {
                 to: node,
                 by,
@@ -95,10 +97,10 @@ impl Workers {
         } else if let Some(holder) = self.holder_of(&ended) {
             // Apply the report to the other local connection that has the task. A socket can
             // connect to one node twice, through different host names.
-            self.apply_report(context, holder, task, &ended.1);
+            self.apply_report(context, holder, task, outcome);
         } else {
             self.unmatched
-                .add(context, &by, task, ended.1.clone(), false);
+                .add(context, &by, task, outcome.clone(), SearchStart::Now);
             relay::send_to_all(self, context, &by, &[ended]);
         }
     }
@@ -147,7 +149,7 @@ impl Workers {
 
     /// Unregisters the other connections of a client's socket from a queue. Returns whether the
     /// socket is known to have other connections.
-    pub(super) fn unwork_elsewhere(
+    pub(super) fn unwork_siblings(
         &self,
         context: &mut Context,
         client: ClientId,
@@ -188,11 +190,11 @@ impl Pattern for Workers {
 
     fn apply(&mut self, context: &mut Context, client: ClientId, report: &Self::Report) -> bool {
         let (task, outcome) = report;
-        let had = self.apply_report(context, client, *task, outcome);
-        if had {
+        let had_task = self.apply_report(context, client, *task, outcome);
+        if had_task {
             self.relay.note_applied(task.id);
         }
-        had
+        had_task
     }
 
     fn pair(&mut self, context: &mut Context, sibling: ClientId, other: WorkerId) {

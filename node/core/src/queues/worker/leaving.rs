@@ -37,14 +37,18 @@ impl Workers {
     /// Whether a client gets no tasks of a queue because it moves to another node, or because this
     /// node is draining or has not caught up after a pause.
     pub(super) fn is_closed(&self, client: ClientId, queue: &Bytes) -> bool {
-        let goes_on = |it| goes_on(client, it, queue);
-        self.is_held
-            || self.moving.contains(&client)
-            || match self.stage {
-                Stage::Running => false,
-                Stage::Leaving => !self.clients.get(&client).is_some_and(goes_on),
-                Stage::Retiring => true,
-            }
+        if self.is_held || self.moving.contains(&client) {
+            return true;
+        }
+
+        match self.stage {
+            Stage::Running => false,
+            Stage::Leaving => match self.clients.get(&client) {
+                Some(worker) => !runs_during_drain(client, worker, queue),
+                None => true,
+            },
+            Stage::Retiring => true,
+        }
     }
 
     /// The number of unfinished tasks at the workers that get no new ones during a drain: those
@@ -52,16 +56,20 @@ impl Workers {
     pub(crate) fn jobs(&self) -> usize {
         let count = |(client, worker): (&ClientId, &Worker)| {
             let tasks = worker.tasks();
-            tasks.filter(|it| !goes_on(*client, worker, it.1)).count()
+            tasks
+                .filter(|(_, queue)| !runs_during_drain(*client, worker, queue))
+                .count()
         };
         self.clients.iter().map(count).sum()
     }
 
     /// Whether the workers report progress on all their [`jobs`](Self::jobs).
     pub(in crate::queues) fn report_all_jobs(&self) -> bool {
-        self.clients
-            .iter()
-            .all(|(client, worker)| worker.unreported().all(|it| goes_on(*client, worker, it)))
+        self.clients.iter().all(|(client, worker)| {
+            worker
+                .unreported()
+                .all(|it| runs_during_drain(*client, worker, it))
+        })
     }
 
     /// Whether a client has a task that a drain would wait for.
@@ -71,7 +79,7 @@ impl Workers {
             .is_some_and(|worker| match self.stage {
                 Stage::Retiring => worker
                     .tasks()
-                    .any(|(_, queue)| goes_on(client, worker, queue)),
+                    .any(|(_, queue)| runs_during_drain(client, worker, queue)),
                 _ => worker.busy() > 0,
             })
     }
@@ -94,6 +102,6 @@ impl Workers {
 /// Whether a worker still gets tasks of a queue in the first stage of a drain. Only workers that do
 /// not ack do. An edge's workers never do, because they move to another node of the hub, which must
 /// know all tasks that they have received here.
-fn goes_on(client: ClientId, worker: &Worker, queue: &Bytes) -> bool {
-    worker.silent().is_of(queue) && !client.is_internal()
+fn runs_during_drain(client: ClientId, worker: &Worker, queue: &Bytes) -> bool {
+    worker.silent().has_queue(queue) && !client.is_internal()
 }

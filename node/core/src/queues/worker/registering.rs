@@ -87,8 +87,9 @@ impl Workers {
         client: ClientId,
         queue: Bytes,
     ) {
-        let is_known = self.unwork_elsewhere(context, client, &queue);
-        if !self.unwork_here(context, client, &queue) && !is_known {
+        let has_siblings = self.unwork_siblings(context, client, &queue);
+        let was_registered = self.unwork_here(context, client, &queue);
+        if !was_registered && !has_siblings {
             let text = "it does not work for this queue, or take part in this group";
             self.refuse(context, client, text);
         }
@@ -105,13 +106,13 @@ impl Workers {
         let Some(worker) = self.clients.get_mut(&client) else {
             return false;
         };
-        let has_worked = worker.leave(queue);
-        if has_worked {
-            worker.return_held(context, client, |_, of| of == queue);
+        let was_registered = worker.leave(queue);
+        if was_registered {
+            worker.return_held(context, client, |_, task_queue| task_queue == queue);
             self.release_held(context, client);
             self.reports.update(context, client, queue.clone());
         }
-        has_worked
+        was_registered
     }
 
     pub(in crate::queues) fn set_stalled(
@@ -132,7 +133,8 @@ impl Workers {
     /// because other workers may have finished them during the pause.
     pub(in crate::queues) fn check_pause(&mut self, context: &mut Context) {
         let is_held = context.mesh.was_paused();
-        if std::mem::replace(&mut self.is_held, is_held) != is_held {
+        if self.is_held != is_held {
+            self.is_held = is_held;
             self.update_all(context);
         }
     }

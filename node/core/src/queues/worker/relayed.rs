@@ -16,7 +16,7 @@ use crate::workers::relay::{Recent, Reporter};
 /// Reports beyond this limit are dropped, so their tasks may be redelivered.
 const MAX_WAITING: usize = 100_000;
 
-/// The way of a batch of workers' reports to forward.
+/// Where a batch of workers' reports comes from, and where it is forwarded.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Route {
     pub(super) to: Instance,
@@ -107,7 +107,11 @@ impl Relay {
             worker: None,
         };
         let (route, _) = self.waiting.range(first..).next()?;
-        let route = (route.to == to).then(|| route.clone())?;
+        if route.to != to {
+            return None;
+        }
+
+        let route = route.clone();
         let tasks = self.waiting.remove(&route)?;
         self.count -= tasks.len();
         invariant("the waiting outcomes are counted and limited", || {

@@ -57,15 +57,15 @@ impl Reports {
     /// If a message that was lost with `owner` reports tasks as done, queues that report again for
     /// the queue's next owner. Without the report, the tasks would time out there and be
     /// redelivered.
-    pub(super) fn take_back(&mut self, context: &Context, owner: Instance, message: &Message) {
+    pub(super) fn requeue_done(&mut self, context: &Context, owner: Instance, message: &Message) {
         if let Message::Done {
             queue,
-            worker,
+            worker: (node, client),
             tasks,
         } = message
-            && worker.0 == context.me
+            && *node == context.me
         {
-            let key = WorkerKey::new(owner, queue.clone(), worker.1);
+            let key = WorkerKey::new(owner, queue.clone(), *client);
             self.done.entry(key).or_default().extend(tasks);
         }
     }
@@ -96,7 +96,7 @@ impl Reports {
             .done
             .range(first..)
             .next()
-            .filter(|it| it.0.owner == owner)?;
+            .filter(|(key, _)| key.owner == owner)?;
         self.done_message(context, key.clone())
     }
 
@@ -114,12 +114,17 @@ impl Reports {
 
     /// Sends a worker's registration to a queue's owner at once, preceded by any unsent report of
     /// that worker's done tasks.
-    pub(super) fn send_one(&mut self, context: &mut Context, owner: Instance, one: Registration) {
-        let key = WorkerKey::new(owner, one.queue.clone(), one.worker);
+    pub(super) fn send_one(
+        &mut self,
+        context: &mut Context,
+        owner: Instance,
+        registration: Registration,
+    ) {
+        let key = WorkerKey::new(owner, registration.queue.clone(), registration.worker);
         if let Some(done) = self.done_message(context, key) {
             context.send(owner, done);
         }
-        context.send(owner, Message::Registration(one));
+        context.send(owner, Message::Registration(registration));
     }
 
     /// Sends `owner` the complete list of this node's worker registrations for its queues, preceded
@@ -128,12 +133,12 @@ impl Reports {
         &mut self,
         context: &mut Context,
         owner: Instance,
-        all: Vec<Registration>,
+        registrations: Vec<Registration>,
     ) {
         while let Some(done) = self.take_done(context, owner) {
             context.send(owner, done);
         }
-        context.send(owner, Message::Registrations(Registrations(all)));
+        context.send(owner, Message::Registrations(Registrations(registrations)));
     }
 
     /// Redirects the unsent reports of done tasks from owners that have gone to the queues' new

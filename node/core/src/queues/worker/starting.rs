@@ -8,7 +8,7 @@ use crate::wire::queues::{Carried, TaskId};
 pub(super) struct Starting {
     /// When the worker first registered.
     since: Option<Time>,
-    /// The last task that it has got of the backlog of that time.
+    /// The last task that the worker has got from the backlog that existed when it registered.
     last_old: Option<TaskId>,
 }
 
@@ -28,9 +28,10 @@ impl Workers {
         now: Time,
     ) {
         let pushed_at = age_ms.and_then(|it| now.checked_sub(Time::from_millis(it)));
-        let starting = self.clients.get_mut(&client).map(|it| &mut it.starting);
-        if let Some(starting) = starting.filter(|it| pushed_at < it.since) {
-            starting.last_old = tasks.last().map(|it| it.id);
+        if let Some(worker) = self.clients.get_mut(&client)
+            && pushed_at < worker.starting.since
+        {
+            worker.starting.last_old = tasks.last().map(|it| it.id);
         }
     }
 

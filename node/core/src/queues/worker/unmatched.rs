@@ -38,31 +38,44 @@ struct Report {
     until: Time,
 }
 
+/// When the queue owners are first asked for a reported task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SearchStart {
+    Now,
+    /// After a pause, because another connection of the worker's socket probably has the task.
+    Later,
+}
+
 impl Unmatched {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Stores a worker's report about a task that its connection does not have, and asks all queue
-    /// owners for the task. With `at_sibling`, they are only asked later, because another
-    /// connection of the worker's socket probably has the task.
+    /// owners for the task.
     pub(super) fn add(
         &mut self,
         context: &mut Context,
         by: &Reporter,
         task: ReportedTask,
         outcome: Outcome,
-        at_sibling: bool,
+        start: SearchStart,
     ) {
-        let key = (by.at.1, task.id);
+        let (_, client) = by.at;
+        let key = (client, task.id);
         let now = context.now;
-        let is_full = self.0.len() >= MAX_REPORTS * (1 + usize::from(outcome == Outcome::Working));
+        let limit = match outcome {
+            Outcome::Working => 2 * MAX_REPORTS,
+            _ => MAX_REPORTS,
+        };
+        let is_full = self.0.len() >= limit;
         match self.0.get_mut(&key) {
             // Ignore the report if the worker has already reported this task as done or failed. The
             // answer of the queue's owner would not say which of two outcomes it confirms.
             Some(known) if known.outcome != Outcome::Working => return,
             Some(known) if outcome == Outcome::Working => {
-                return known.until = now + RECLAIM_TIMEOUT;
+                known.until = now + RECLAIM_TIMEOUT;
+                return;
             }
             None if is_full => return,
             _ => {}
@@ -76,11 +89,12 @@ impl Unmatched {
             pause: FIRST_SEARCH_PAUSE,
             until: now + RECLAIM_TIMEOUT,
         };
-        if !at_sibling {
+        if start == SearchStart::Now {
             // Ask all queue owners for the task at once, so that they learn of the report before
             // the worker registers again. If the registration came first, the owner could give the
             // worker the same task again.
-            ask(context, by, &[(task, report.outcome == Outcome::Done)]);
+            let is_done = report.outcome == Outcome::Done;
+            ask(context, by, &[Query { task, is_done }]);
         }
         self.0.insert(key, report);
         context.start_ticking();
@@ -91,15 +105,16 @@ impl Unmatched {
     pub(super) fn check(&mut self, context: &mut Context) {
         let now = context.now;
         self.0.retain(|_, it| now < it.until);
-        let mut due: BTreeMap<&Reporter, Vec<(ReportedTask, bool)>> = BTreeMap::new();
-        for ((_, id), report) in self.0.iter_mut().filter(|it| it.1.ask_at <= now) {
+        let mut due: BTreeMap<&Reporter, Vec<Query>> = BTreeMap::new();
+        for ((_, id), report) in self.0.iter_mut().filter(|(_, report)| report.ask_at <= now) {
             report.pause = MAX_SEARCH_PAUSE.min(2 * report.pause);
             report.ask_at = now + report.pause;
             let id = *id;
             let mark = report.mark;
             let is_done = report.outcome == Outcome::Done;
             let tasks = due.entry(&report.by).or_default();
-            tasks.push((ReportedTask { id, mark }, is_done));
+            let task = ReportedTask { id, mark };
+            tasks.push(Query { task, is_done });
         }
         for (by, tasks) in due {
             ask(context, by, &tasks);
@@ -143,19 +158,27 @@ impl Unmatched {
     /// Drops a disconnected client's stored reports of still running tasks, so that these tasks are
     /// not assigned to it again. Its reports of done and failed tasks stay.
     pub(super) fn forget_reclaims(&mut self, client: ClientId) {
-        let stays = |of: ClientId, it: &Report| of != client || it.outcome != Outcome::Working;
-        self.0.retain(|key, it| stays(key.0, it));
+        self.0.retain(|(reporter, _), report| {
+            *reporter != client || report.outcome != Outcome::Working
+        });
     }
 }
 
-/// Asks all nodes to look for these reported tasks in the queues that they own. A task's flag is
-/// `true` if the worker has done it, and `false` if the task is to be assigned to the worker's
-/// current connection.
-fn ask(context: &mut Context, by: &Reporter, tasks: &[(ReportedTask, bool)]) {
-    let done = tasks.iter().filter(|it| it.1).map(|it| it.0.id);
-    let reclaimed = tasks.iter().filter(|it| !it.1).map(|it| it.0);
+/// A reported task that the queue owners are asked for.
+struct Query {
+    task: ReportedTask,
+    /// Whether the worker has done the task. If not, the task is to be assigned to the worker's
+    /// current connection.
+    is_done: bool,
+}
+
+/// Asks all nodes to look for these reported tasks in the queues that they own.
+fn ask(context: &mut Context, by: &Reporter, tasks: &[Query]) {
+    let (_, worker) = by.at;
+    let done = tasks.iter().filter(|it| it.is_done).map(|it| it.task.id);
+    let reclaimed = tasks.iter().filter(|it| !it.is_done).map(|it| it.task);
     let find = Job::Find {
-        worker: by.at.1,
+        worker,
         scope: by.scope.clone(),
         done: done.collect(),
         reclaimed: reclaimed.collect(),

@@ -46,17 +46,21 @@ impl Store {
         if self.tasks.index().before(id) > Some(order) {
             return Some(id);
         }
-        later.next().filter(|it| it.1 < order).map(|it| it.0)
+        let (next_id, next_order) = later.next()?;
+        (next_order < order).then_some(next_id)
     }
 
     /// If task `id` stands before the task with the next lower number from the same origin, moves
     /// it behind that task. Returns whether it was moved.
     pub(in crate::queues) fn move_behind_previous(&mut self, id: TaskId) -> bool {
         let index = self.tasks.index();
-        let previous = index.before(id).filter(|it| Some(*it) > index.get(id));
-        previous
-            .inspect(|it| self.move_to_end(id, it.part()))
-            .is_some()
+        if let Some(previous) = index.before(id)
+            && Some(previous) > index.get(id)
+        {
+            self.move_to_end(id, previous.part());
+            return true;
+        }
+        false
     }
 
     /// Moves a task behind all merged tasks or behind all pushed tasks of the queue, as `part`

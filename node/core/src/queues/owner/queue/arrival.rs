@@ -63,7 +63,7 @@ impl Arrival {
     /// has stalled. That is so if this node has been unable to ack pieces for a while, and workers
     /// have taken at least half the tasks of the last piece.
     pub(super) fn is_starving(&self, store: &Store, now: Time) -> bool {
-        let Some((first, last)) = self.unacked.front().zip(self.unacked.back()) else {
+        let (Some(first), Some(last)) = (self.unacked.front(), self.unacked.back()) else {
             return false;
         };
         let waiting = last.tasks.iter().filter(|id| {
@@ -97,9 +97,11 @@ impl Arrival {
 
     pub(super) fn note_same_ring(&mut self, node: Instance) {
         self.has_same_ring = self.early_at.is_some();
-        self.unacked
-            .iter_mut()
-            .for_each(|it| it.has_same_ring |= it.from == node);
+        for piece in &mut self.unacked {
+            if piece.from == node {
+                piece.has_same_ring = true;
+            }
+        }
     }
 
     /// Drops the pending acks for pieces from former owners, because this node has in turn handed

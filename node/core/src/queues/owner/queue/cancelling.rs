@@ -42,29 +42,31 @@ impl Cancellation {
 impl OwnedQueue {
     /// Cancels a task if it waits for delivery, by recording it as finished. `Ok` has an answer
     /// that must wait until the task's removal is replicated. `Err` has an answer that can be sent
-    /// at once, such as that the task is running. If the task has not arrived, `elsewhere` is the
-    /// verdict of the former owner at which it waits.
+    /// at once, such as that the task is running. If the task has not arrived, `former_verdict` is
+    /// the verdict of the former owner at which it waits.
     pub(in crate::queues::owner) fn cancel(
         &mut self,
         context: &mut Context,
         id: TaskId,
-        elsewhere: Option<Verdict>,
+        former_verdict: Option<Verdict>,
     ) -> Result<Cancellation, Verdict> {
         let copy = self.copy.content();
         // If the queue lacks task `id`, cancel a task with the same idempotency key instead. Two
         // owners may each have made a task of the same push, and a merge keeps only one of these
         // tasks.
-        let twins = copy
+        let duplicates = copy
             .keys_of([id].into_iter())
             .flat_map(|key| copy.deduplication.tasks(key))
             .copied();
-        let mut candidates = [id].into_iter().chain(twins);
+        let mut candidates = [id].into_iter().chain(duplicates);
         let found = candidates.find_map(|it| Some((it, copy.store.get(it)?)));
         drop(candidates);
 
-        let (verdict, removed) = match (found, elsewhere) {
-            (Some((found, task)), _) => (self.judge(found, task, context.now)?, Some(found)),
-            (None, _) if copy.finished.contains(id) => (remembered(copy, id), None),
+        let (verdict, removed) = match (found, former_verdict) {
+            (Some((found, task)), _) => {
+                (self.cancel_verdict(found, task, context.now)?, Some(found))
+            }
+            (None, _) if copy.finished.contains(id) => (remembered_verdict(copy, id), None),
             (None, Some(verdict)) => (verdict, Some(id)),
             (None, None) => return Err(Verdict::Unknown),
         };
@@ -85,7 +87,7 @@ impl OwnedQueue {
     }
 
     /// What a cancellation of this task would answer. `Err` if the task must stay.
-    fn judge(&self, id: TaskId, task: &Task, now: Time) -> Result<Verdict, Verdict> {
+    fn cancel_verdict(&self, id: TaskId, task: &Task, now: Time) -> Result<Verdict, Verdict> {
         match task.state() {
             State::Uncommitted => Err(Verdict::Later),
             State::Dead => Err(Verdict::Dead),
@@ -95,13 +97,15 @@ impl OwnedQueue {
         }
     }
 
-    /// The same at a former owner, if it has the task and knows its state.
+    /// What a cancellation would answer at a former owner. `None` unless this node has the task and
+    /// knows its state.
     pub(in crate::queues::owner) fn find_leftover(&self, id: TaskId, now: Time) -> Option<Verdict> {
-        let task = self
-            .store()
-            .get(id)
-            .filter(|_| self.handoff.knows_unsent())?;
-        match self.judge(id, task, now) {
+        if !self.handoff.knows_unsent() {
+            return None;
+        }
+
+        let task = self.store().get(id)?;
+        match self.cancel_verdict(id, task, now) {
             // The job's outcome may already be on its way to the next owner.
             Err(Verdict::Running) => None,
             Ok(verdict) | Err(verdict) => Some(verdict),
@@ -115,8 +119,10 @@ impl OwnedQueue {
         context: &mut Context,
         cancellation: &Cancellation,
     ) -> Option<Verdict> {
-        let is_told = context.notices.is_told(self.name(), cancellation.change);
-        if !is_told || self.feeds().acked_change(context) < cancellation.change {
+        let is_witnessed = context
+            .notices
+            .is_witnessed_by_all(self.name(), cancellation.change);
+        if !is_witnessed || self.feeds().acked_change(context) < cancellation.change {
             if let Some(journal) = &mut context.journal {
                 journal.hurry(self.copy.name(), cancellation.change);
             }
@@ -135,7 +141,7 @@ impl OwnedQueue {
             Verdict::Cancelled if !is_same_replica => Verdict::Removed,
             verdict => verdict,
         };
-        if remembered(self.copy(), cancellation.task) == Verdict::Finished
+        if remembered_verdict(self.copy(), cancellation.task) == Verdict::Finished
             && verdict != Verdict::Finished
         {
             self.remember(context, cancellation.task, verdict);
@@ -157,15 +163,15 @@ impl OwnedQueue {
     /// assigned, unless the push was a duplicate of another task with the same idempotency `key`.
     pub(in crate::queues::owner) fn identify(&self, key: u128, own: TaskId) -> Verdict {
         let copy = self.copy();
-        let twins = copy.deduplication.tasks(key).iter().copied();
-        let is_listed = twins.clone().any(|it| it == own);
+        let duplicates = copy.deduplication.tasks(key).iter().copied();
+        let is_listed = duplicates.clone().any(|it| it == own);
         // Prefer the push's `own` task id if it is not among the tasks listed under its idempotency
         // key. The key may have expired, and been reused for a later task.
-        let mut all = Vec::from_iter((!is_listed).then_some(own));
-        all.extend(twins.filter(|it| *it != own));
-        all.push(own);
+        let mut candidates = if is_listed { Vec::new() } else { vec![own] };
+        candidates.extend(duplicates.filter(|it| *it != own));
+        candidates.push(own);
         let is_known = |id: &&TaskId| copy.store.contains(**id) || copy.finished.contains(**id);
-        match all.iter().find(is_known) {
+        match candidates.iter().find(is_known) {
             Some(id) if copy.store.state(*id) == Some(State::Uncommitted) => Verdict::Later,
             Some(id) => Verdict::Task(*id),
             None => Verdict::Unknown,
@@ -183,12 +189,13 @@ impl OwnedQueue {
 /// tasks as redelivered, but that is ignored for a task whose initial delay has not ended.
 fn is_untouched(task: &Task, notes: TaskNotes, now: Time) -> bool {
     let is_held_back = matches!(task.state(), State::Delayed(until) if until > now);
-    !task.may_be_delivered() || is_held_back && task.attempt.failures() == 0 && notes.free_mark == 0
+    let is_initial_delay = is_held_back && task.attempt.failures() == 0 && notes.free_mark == 0;
+    !task.may_be_delivered() || is_initial_delay
 }
 
 /// The answer to cancelling a task that is already finished. If the task was cancelled lately, this
 /// repeats the answer given then. Otherwise, it is `Finished`.
-fn remembered(copy: &QueueCopy, id: TaskId) -> Verdict {
+fn remembered_verdict(copy: &QueueCopy, id: TaskId) -> Verdict {
     let found = [Verdict::Removed, Verdict::Cancelled]
         .into_iter()
         .find(|it| copy.deduplication.is_recent(key_of(id, *it)));

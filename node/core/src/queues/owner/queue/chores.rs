@@ -24,7 +24,7 @@ pub(super) struct Chores {
     finished: VecDeque<IdRange>,
     /// For each origin, the task number from which its tasks may be out of order in the queue.
     misplaced: BTreeMap<u64, u64>,
-    /// The same, but only for tasks that could overtake a due task.
+    /// Like `misplaced`, but only for tasks that could overtake a due task.
     overtaking: BTreeMap<u64, u64>,
     /// Whether the index of a group's messages by topic is still being built. It is needed once a
     /// client wants all messages of a topic to go to the same client.
@@ -102,10 +102,10 @@ impl Chores {
         self.mark_some(context, copy.states());
         self.finish_some(context, copy);
         if self.is_indexing {
-            let most = context.steps.allowance();
-            let count = copy.states().index_topics(most);
+            let allowance = context.steps.allowance();
+            let count = copy.states().index_topics(allowance);
             context.steps.spend(count);
-            self.is_indexing = count == most;
+            self.is_indexing = count == allowance;
         }
 
         if self.may_reorder(context, copy.name()) {
@@ -174,11 +174,9 @@ fn split(store: &Store, range: IdRange, left: &mut usize) -> (Vec<TaskId>, Optio
     let mut all = store.within(range);
     let tasks: Vec<_> = all.by_ref().take(*left).collect();
     *left -= tasks.len();
-    (
-        tasks,
-        all.next().map(|id| IdRange {
-            first: id.number,
-            ..range
-        }),
-    )
+    let rest = all.next().map(|id| IdRange {
+        first: id.number,
+        ..range
+    });
+    (tasks, rest)
 }

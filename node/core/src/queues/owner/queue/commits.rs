@@ -146,7 +146,7 @@ impl Commits {
     /// Sends the pusher's node `peer` the last ack of its tasks again. If this owner has asked it
     /// to resend missing tasks, repeats that request, too. Both may have been lost with the
     /// previous session.
-    pub(super) fn answer_again(&mut self, context: &mut Context, peer: Instance, queue: &Bytes) {
+    pub(super) fn resend_ack(&mut self, context: &mut Context, peer: Instance, queue: &Bytes) {
         if let Some(origin) = self.origins.get_mut(&peer) {
             origin.released = 0;
             let queue = queue.clone();
@@ -229,16 +229,17 @@ impl Commits {
                 continue;
             }
 
-            let mut is_again = task.again || is_in_doubt;
+            let mut is_redelivered = task.again || is_in_doubt;
             // Read an idempotency key from the body only for published messages. The body of a
             // pushed task may contain similar bytes by chance.
-            let key = is_group.then(|| key_in(&task.body)).flatten();
-            if let Some(key) = key.or(acked.filter(|_| id == pushed).map(|it| it.key)) {
+            let body_key = if is_group { key_in(&task.body) } else { None };
+            let push_key = acked.filter(|_| id == pushed).map(|it| it.key);
+            if let Some(key) = body_key.or(push_key) {
                 if copy.has_message(key) || !keys.insert(key) {
-                    self.follow_twin(copy, key);
+                    self.redirect_to_original(copy, key);
                     continue;
                 }
-                is_again |= copy.deduplication.is_recent(key);
+                is_redelivered |= copy.deduplication.is_recent(key);
                 piece.message_ids.push(MessageId::new(key, id));
             }
 
@@ -248,7 +249,7 @@ impl Commits {
 
             let task = Carried {
                 id,
-                attempt: Attempts::NONE.flagged_if(is_again),
+                attempt: Attempts::NONE.flagged_if(is_redelivered),
                 standing: Standing::Ready,
                 body: task.body,
             };
@@ -274,24 +275,27 @@ impl Commits {
 
     /// Points the pending ack of the push just received, which is a duplicate, to the original task
     /// with the same idempotency `key`. So the push is acked only when the original is committed.
-    fn follow_twin(&mut self, copy: &QueueCopy, key: u128) {
-        let twin = copy
+    fn redirect_to_original(&mut self, copy: &QueueCopy, key: u128) {
+        let original = copy
             .deduplication
             .tasks(key)
             .iter()
             .find(|id| copy.store.contains(**id));
-        if let Some((last, twin)) = self.unacked.back_mut().zip(twin) {
-            last.id = *twin;
+        if let Some(original) = original
+            && let Some(last) = self.unacked.back_mut()
+        {
+            last.id = *original;
         }
     }
 
     /// The task that would be committed next.
     pub(super) fn next(&self, store: &Store, now: Time) -> NextTask {
-        let next = self.unacked.front().map(|it| it.id);
-        next.filter(|id| store.state(*id) == Some(State::Uncommitted))
-            .map(|id| NextTask::of(store, id, now))
-            .or_else(|| self.next_deferred())
-            .unwrap_or(NextTask::NONE)
+        if let Some(first) = self.unacked.front()
+            && store.state(first.id) == Some(State::Uncommitted)
+        {
+            return NextTask::of(store, first.id, now);
+        }
+        self.next_deferred().unwrap_or(NextTask::NONE)
     }
 
     /// Commits the pushed tasks that are replicated, as far as `capacity` allows. `acked` is the
@@ -322,7 +326,8 @@ impl Commits {
             }
             if store.state(id) == Some(State::Uncommitted) {
                 capacity.next = NextTask::of(store, id, context.now);
-                if capacity.is_full(store) && !(is_last && capacity.reserve > 0) {
+                let may_use_reserve = is_last && capacity.reserve > 0;
+                if capacity.is_full(store) && !may_use_reserve {
                     return false;
                 }
                 capacity.take(capacity.next.bytes);
@@ -339,13 +344,14 @@ impl Commits {
         // Commit the tasks of draining nodes even if the queue is full, because these nodes cannot
         // wait. They overtake the tasks of other nodes, which go on waiting for room.
         for (node, origin) in origins.iter().filter(|(_, it)| it.committed < it.last) {
-            let mut is_open = true;
-            unacked.retain(|piece| {
-                if piece.pushed.origin != node.0 {
+            let mut may_continue = true;
+            unacked.retain(|task| {
+                if task.pushed.origin != node.0 {
                     return true;
                 }
-                is_open = is_open && piece.pushed.number <= origin.last && try_commit(piece, true);
-                !is_open
+                may_continue =
+                    may_continue && task.pushed.number <= origin.last && try_commit(task, true);
+                !may_continue
             });
         }
 
@@ -401,7 +407,8 @@ impl Commits {
             // Earlier tasks from this pusher's node are missing. Refuse the batch, because its
             // cumulative ack would cover the missing tasks, too. Ask for a resend only once, since
             // that node may already have sent more batches.
-            if origin.deferred.is_none() && !std::mem::replace(&mut origin.is_asked, true) {
+            if origin.deferred.is_none() && !origin.is_asked {
+                origin.is_asked = true;
                 let queue = queue.clone();
                 context.send(from, Message::PushAgain { queue });
             }
@@ -434,9 +441,12 @@ impl Commits {
                 origin.next_confirmed = origin.committed;
                 origin.confirm_at = next_at;
             }
-            let since = origin.gone_since.unwrap_or(context.now);
-            origin.gone_since = (!context.mesh.is_live(*node)).then_some(since);
-            origin.gone_since.is_none() || context.now < since + GONE_PUSHER_LIFETIME
+            if context.mesh.is_live(*node) {
+                origin.gone_since = None;
+                return true;
+            }
+            let gone_since = *origin.gone_since.get_or_insert(context.now);
+            context.now < gone_since + GONE_PUSHER_LIFETIME
         });
     }
 }

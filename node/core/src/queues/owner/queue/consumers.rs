@@ -39,7 +39,7 @@ struct Leaving {
     tasks: HashSet<TaskId>,
     /// The worker accepts no tasks only for the moment, because its node is about to stop or the
     /// worker has too much to read.
-    is_back_soon: bool,
+    resumes_soon: bool,
     /// The worker does not ack tasks, so a task counts as done once it is written to the worker's
     /// socket.
     is_silent: bool,
@@ -93,7 +93,7 @@ impl Consumers {
     /// Whether any worker takes tasks, still has some, or will take some soon.
     pub(super) fn is_any_active(&self) -> bool {
         let mut leaving = self.leaving.values();
-        !self.pool.is_empty() || leaving.any(|it| it.is_back_soon || !it.tasks.is_empty())
+        !self.pool.is_empty() || leaving.any(|it| it.resumes_soon || !it.tasks.is_empty())
     }
 
     /// Whether task `id` is assigned to this worker, and the worker does not ack tasks. The task
@@ -137,11 +137,11 @@ impl Consumers {
         let worker_id = (node, registration.worker);
         let credit = registration.credit;
         let holding: HashSet<TaskId> = registration.holding.into_iter().collect();
-        let had = self.leaving.remove(&worker_id).unwrap_or_default().tasks;
+        let leaving_tasks = self.leaving.remove(&worker_id).unwrap_or_default().tasks;
         if credit == 0 && is_owner && (registration.leaves || !holding.is_empty()) {
             let leaving = Leaving {
                 tasks: holding.clone(),
-                is_back_soon: registration.leaves,
+                resumes_soon: registration.leaves,
                 is_silent: registration.silent,
             };
             self.leaving.insert(worker_id, leaving);
@@ -151,13 +151,14 @@ impl Consumers {
         worker.record = before.as_ref().map_or(Record::new(now), |it| it.record);
         let before = before.unwrap_or_default();
 
-        let mut lost: Vec<TaskId> = had.difference(&holding).copied().collect();
+        let mut lost: Vec<TaskId> = leaving_tasks.difference(&holding).copied().collect();
         for (id, number) in before.tasks().filter(|(id, _)| !holding.contains(id)) {
-            match before.is_link_new || number <= DeliverySeq(registration.heard) {
-                true => lost.push(id),
+            if before.is_link_new || number <= DeliverySeq(registration.heard) {
+                lost.push(id);
+            } else {
                 // Keep the task assigned to the worker. The registration does not list it only
                 // because the delivery is still on its way to the worker's node.
-                false => worker.give(id, number, Load::of(copy.store(), id)),
+                worker.give(id, number, Load::of(copy.store(), id));
             }
         }
         let mut held: Vec<TaskId> = holding.into_iter().collect();
@@ -240,7 +241,7 @@ impl Consumers {
     /// queues, but their registrations arrive one by one.
     pub(super) fn is_catching_up(&self, worker_id: &WorkerId) -> bool {
         let leaving = self.leaving.get(worker_id);
-        leaving.is_some_and(|it| it.is_silent && it.is_back_soon)
+        leaving.is_some_and(|it| it.is_silent && it.resumes_soon)
     }
 
     /// Gives ready tasks to the workers with credit left: see [`delivery::give`].
@@ -251,21 +252,21 @@ impl Consumers {
         outage: &Outage,
         chores: &Chores,
         counts: &mut Counts,
-        most: usize,
+        max: usize,
     ) -> usize {
         let recipients = Recipients {
             workers: &mut self.pool,
             sticky: &mut self.sticky,
         };
-        delivery::give(context, copy, recipients, outage, chores, counts, most)
+        delivery::give(context, copy, recipients, outage, chores, counts, max)
     }
 
     /// Adds a running task to the tasks of a worker that has got it earlier, for example before a
     /// reconnect. The worker needs no free credit for that.
     pub(super) fn reclaim(&mut self, worker_id: WorkerId, id: TaskId, load: Load) {
-        match self.pool.get(&worker_id).map(|it| it.number(id)) {
-            Some(Some(_)) => {}
-            Some(None) => self
+        match self.pool.get(&worker_id) {
+            Some(worker) if worker.number(id).is_some() => {}
+            Some(_) => self
                 .pool
                 .change(&worker_id, |it| it.give(id, DeliverySeq::ZERO, load)),
             None => {
@@ -329,7 +330,7 @@ impl Consumers {
             for id in tasks {
                 leaving.tasks.remove(id);
             }
-            if leaving.tasks.is_empty() && !leaving.is_back_soon {
+            if leaving.tasks.is_empty() && !leaving.resumes_soon {
                 self.leaving.remove(worker_id);
             }
         }

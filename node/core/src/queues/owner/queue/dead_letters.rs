@@ -15,13 +15,13 @@ use crate::queues::owner::capacity::Capacity;
 /// letter is cut to this length. That saves memory, because no budget counts these texts.
 const SHORT_REASON_BYTES: usize = 128;
 
-/// The error text to store with a new dead letter: `whole`, or only its start if the queue has more
-/// dead letters than its limit for them.
-pub(super) fn reason(context: &Context, store: &Store, whole: &Bytes) -> Bytes {
+/// The error text to store with a new dead letter: `full_reason`, or only its start if the queue
+/// has more dead letters than its limit for them.
+pub(super) fn reason(context: &Context, store: &Store, full_reason: &Bytes) -> Bytes {
     if store.dead() > context.limits.dead_tasks {
-        whole.slice(..whole.len().min(SHORT_REASON_BYTES))
+        full_reason.slice(..full_reason.len().min(SHORT_REASON_BYTES))
     } else {
-        whole.clone()
+        full_reason.clone()
     }
 }
 
@@ -48,21 +48,22 @@ pub(super) fn displaced(
         open.bytes,
     );
 
-    let mut bytes = bytes.min(open.bytes - before.bytes);
-    store
-        .dead_tasks()
-        .take_while(|(_, task)| {
-            let left = bytes.saturating_sub(task.cost());
-            std::mem::replace(&mut bytes, left) > 0
-        })
-        .count()
-        .max(tasks.min(open.items - before.items))
+    let mut bytes_to_free = bytes.min(open.bytes - before.bytes);
+    let mut count = 0;
+    for (_, task) in store.dead_tasks() {
+        if bytes_to_free == 0 {
+            break;
+        }
+        bytes_to_free = bytes_to_free.saturating_sub(task.cost());
+        count += 1;
+    }
+    count.max(tasks.min(open.items - before.items))
 }
 
 /// Removes the `count` oldest dead letters, and records their ids as finished. Without these ids, a
 /// merge with an outdated copy would bring the dead letters back, and overfill the queue further.
 pub(super) fn evict(context: &mut Context, copy: &mut ReplicatedCopy, count: usize) {
-    let oldest = copy.store().dead_tasks().take(count).map(|it| it.0);
+    let oldest = copy.store().dead_tasks().take(count).map(|(id, _)| id);
     let oldest = Vec::from_iter(oldest);
     context.note_drop(copy.name(), DropReason::NoRoom, oldest.len());
     copy.finish(context, oldest);
@@ -70,7 +71,7 @@ pub(super) fn evict(context: &mut Context, copy: &mut ReplicatedCopy, count: usi
 
 /// Drops all dead letters from this copy.
 pub(super) fn clear(context: &mut Context, copy: &mut ReplicatedCopy) {
-    let all: Vec<_> = copy.store().dead_tasks().map(|it| it.0).collect();
+    let all: Vec<_> = copy.store().dead_tasks().map(|(id, _)| id).collect();
     context.note_drop(copy.name(), DropReason::NoRoom, all.len());
     copy.forget(context, &all);
 }

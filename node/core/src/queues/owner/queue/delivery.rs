@@ -29,7 +29,7 @@ pub(super) struct Recipients<'a> {
 }
 
 /// Gives ready tasks to the workers with credit left. Returns how many tasks it has given, or
-/// dropped for their age: `most` at most.
+/// dropped for their age: `max` at most.
 pub(super) fn give(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -37,7 +37,7 @@ pub(super) fn give(
     outage: &Outage,
     chores: &Chores,
     counts: &mut Counts,
-    most: usize,
+    max: usize,
 ) -> usize {
     let Recipients { workers, sticky } = recipients;
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
@@ -50,13 +50,18 @@ pub(super) fn give(
     sticky.end_turn();
 
     while dropped < MAX_DROPPED
-        && count < most
+        && count < max
         && let Some((id, worker_id)) = next(copy.states(), workers, sticky, outage, attempts)
-        && !(is_arriving && must_wait(context, copy, chores, id))
     {
+        if is_arriving && must_wait(context, copy, chores, id) {
+            break;
+        }
+
         count += 1;
-        let age = || copy.store().get(id).map(|it| it.age(context.now));
-        if max_age.is_some() && age() >= max_age {
+        if let Some(max_age) = max_age
+            && let Some(task) = copy.store().get(id)
+            && task.age(context.now) >= max_age
+        {
             max_age::drop_tasks(context, copy, vec![id]);
             dropped += 1;
             continue;
@@ -103,25 +108,29 @@ fn send(
     worker_id: WorkerId,
     tasks: Vec<Carried>,
 ) {
+    let (node, client) = worker_id;
     let worker = workers.get(&worker_id);
+    let is_silent = worker.is_some_and(|it| it.silent);
     for tasks in batches(tasks, |task| task.body.len()) {
-        let last = tasks.last().map(|task| task.id);
-        let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
-        let first = tasks
-            .first()
-            .filter(|_| worker.is_some_and(|it| it.silent))
-            .and_then(|it| copy.store().get(it.id));
+        let seq = match (worker, tasks.last()) {
+            (Some(worker), Some(last)) => worker.number(last.id),
+            _ => None,
+        };
+        let first = match tasks.first() {
+            Some(first) if is_silent => copy.store().get(first.id),
+            _ => None,
+        };
         let age_ms = first.map(|it| it.age(context.now).as_millis() as u64);
         let message = Message::Give {
             queue: copy.name().clone(),
-            worker: worker_id.1,
+            worker: client,
             // Send only the delivery number of the batch's last task. Deliveries arrive in order,
             // so the receipt of that number confirms the whole batch.
             seq: seq.unwrap_or(DeliverySeq::ZERO).0,
             tasks,
             age_ms: Trailing(Vec::from_iter(age_ms)),
         };
-        context.send(worker_id.0, message);
+        context.send(node, message);
     }
 }
 
@@ -142,9 +151,9 @@ fn next(
     attempts: u8,
 ) -> Option<(TaskId, WorkerId)> {
     workers.free().next()?;
-    if let Some(changed) = store
-        .take_changed_lanes()
-        .filter(|_| workers.is_any_sticky())
+    let changed_lanes = store.take_changed_lanes();
+    if let Some(changed) = changed_lanes
+        && workers.is_any_sticky()
     {
         sticky.reopen(changed, workers);
         return sticky.next(store, store.topics()?, workers, attempts);
@@ -179,29 +188,36 @@ fn next(
                 retry.drain_one(workers);
                 is_draining = true;
             }
-            None if retry.passes_one_over(workers) => {}
+            None if retry.excludes_free_worker(workers) => {}
             None => return None,
         }
     }
 
-    further_retry(store, workers, attempts)
+    find_later_retry(store, workers, attempts)
 }
 
 /// Searches deeper in the queue for a task that can be retried now, and returns it with its worker.
 /// Called when none of the first [`MAX_EXAMINED`] retries suits a free worker.
-fn further_retry(store: &Store, workers: &WorkerPool, attempts: u8) -> Option<(TaskId, WorkerId)> {
+fn find_later_retry(
+    store: &Store,
+    workers: &WorkerPool,
+    attempts: u8,
+) -> Option<(TaskId, WorkerId)> {
     // Skip the search if all free workers are broken, which means that they fail tasks that others
     // can do. Such workers are always free, but get no retries.
-    workers.free().find(|it| !it.1.record.is_broken())?;
+    workers
+        .free()
+        .find(|(_, worker)| !worker.record.is_broken())?;
     let mut refused = None;
     let mut tasks = store.next_ready(MAX_SEARCHED).skip(MAX_EXAMINED);
     tasks.find_map(|(id, task)| {
         // Skip a task that has failed as often and at the same workers as the task examined before
         // it. No worker was found for that task, so none would be found for this one.
         let history = Some((task.tried_by(), task.attempt));
-        if std::mem::replace(&mut refused, history) == history {
+        if refused == history {
             return None;
         }
+        refused = history;
         let retry = Retry::new(store, task, workers, attempts);
         Some((id, retry.choose(workers, Load::of(store, id))?))
     })

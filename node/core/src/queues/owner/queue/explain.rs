@@ -25,7 +25,10 @@ impl OwnedQueue {
 
         let owner = context.mesh.describe(context.owner_of(self.name()));
         let what = if self.handoff.is_complete(&self.copy) {
-            (!self.workers().is_empty()).then_some("the workers to register there")?
+            if self.workers().is_empty() {
+                return None;
+            }
+            "the workers to register there"
         } else if self.handoff.is_staying() {
             "that node to confirm that it has the same ring"
         } else if !self.may_send(context) {
@@ -40,7 +43,7 @@ impl OwnedQueue {
     fn arrival_wait(&self, context: &Context) -> Option<Wait> {
         let (from, change) = self.arrival.first_unacked()?;
         let what = if context.owns(self.name()) {
-            self.lacking_copy(context, change)
+            self.missing_copies(context, change)
         } else {
             Some("a ring in which this node owns the queue".into())
         };
@@ -63,7 +66,7 @@ impl OwnedQueue {
     fn commit_wait(&self, context: &Context) -> Option<Wait> {
         let change = self.commits.first_unacked();
         if let Some(change) = change
-            && let Some(copy) = self.lacking_copy(context, change)
+            && let Some(copy) = self.missing_copies(context, change)
         {
             return Some(Wait::at(change.0, format!("commits wait for {copy}")));
         }
@@ -95,7 +98,7 @@ impl OwnedQueue {
             "the end of a merge at this node"
         } else if context.is_arriving(name) {
             "the peers to agree to this node's barriers"
-        } else if context.incoming.lacks_ids(name) {
+        } else if context.incoming.awaits_ids(name) {
             "the ids of the tasks that the former owner has finished"
         } else if self.workers().is_empty() {
             "a worker"
@@ -113,16 +116,16 @@ impl OwnedQueue {
     }
 
     /// Names the copies that lack a change of the queue: this node's disk, the replica, or both.
-    fn lacking_copy(&self, context: &Context, change: ChangeSeq) -> Option<String> {
-        let mut lacking = Vec::new();
+    fn missing_copies(&self, context: &Context, change: ChangeSeq) -> Option<String> {
+        let mut missing = Vec::new();
         if change > context.synced() {
-            lacking.push("this node's disk".into());
+            missing.push("this node's disk".into());
         }
         if let Some(replica) = self.feeds().replica()
             && change > self.feeds().replicated_change()
         {
-            lacking.push(format!("the replica at {}", context.mesh.describe(replica)));
+            missing.push(format!("the replica at {}", context.mesh.describe(replica)));
         }
-        (!lacking.is_empty()).then(|| lacking.join(" and "))
+        (!missing.is_empty()).then(|| missing.join(" and "))
     }
 }

@@ -43,7 +43,7 @@ struct Feed {
     acked: ChangeSeq,
     /// The sequence number of the change that ends the backfill. Once the replica has acked it, the
     /// replica is complete. `MAX` until that change is sent.
-    begun: ChangeSeq,
+    complete_at: ChangeSeq,
     backfill: Option<Box<Backfill>>,
     /// The tasks whose bodies the replica's node already has.
     held: Held,
@@ -71,7 +71,7 @@ impl Feeds {
             first: context.last_seq().next(),
             seq: ChangeSeq::ZERO,
             acked: ChangeSeq::ZERO,
-            begun: ChangeSeq::MAX,
+            complete_at: ChangeSeq::MAX,
             backfill: None,
             held: Held::default(),
         });
@@ -82,7 +82,9 @@ impl Feeds {
     pub(super) fn end(&mut self, context: &mut Context) {
         if let Some(feed) = self.current.take() {
             self.former.insert(feed.to);
-            feed.backfill.into_iter().for_each(|it| it.abandon(context));
+            if let Some(backfill) = feed.backfill {
+                backfill.abandon(context);
+            }
         }
     }
 
@@ -156,7 +158,7 @@ impl Feeds {
     pub(super) fn fill_from(&mut self, reader: Reader) {
         if let Some(feed) = &mut self.current {
             feed.backfill.get_or_insert_default().reader = Some(reader);
-            feed.begun = ChangeSeq::MAX;
+            feed.complete_at = ChangeSeq::MAX;
         }
     }
 
@@ -164,10 +166,9 @@ impl Feeds {
     /// that the caller is about to merge into `store`.
     pub(super) fn extend(&mut self, store: &Store) {
         let reader = self.backfill_mut().and_then(|it| it.reader.take());
-        if let Some(feed) = self
-            .current
-            .as_mut()
-            .filter(|_| reader.is_none() && store.len() > 0)
+        if reader.is_none()
+            && store.len() > 0
+            && let Some(feed) = &mut self.current
         {
             feed.held = store.held().clone();
         }
@@ -202,35 +203,38 @@ impl Feeds {
 
     /// Whether the next piece of the backfill would take room on a nearly full disk.
     fn would_fill_disk(&self, context: &Context, store: &Store) -> bool {
-        let feed = self
-            .current
-            .as_ref()
-            .filter(|it| context.mesh.is_disk_short(it.to));
-        let reader = feed.and_then(|it| it.backfill.as_ref()?.reader.as_ref());
-        feed.zip(reader)
-            .into_iter()
-            .any(|(feed, reader)| reader.brings_new(reader.ahead(store).next(), &feed.held))
+        if let Some(feed) = &self.current
+            && context.mesh.is_disk_short(feed.to)
+            && let Some(backfill) = &feed.backfill
+            && let Some(reader) = &backfill.reader
+        {
+            return reader.brings_new(reader.ahead(store).next(), &feed.held);
+        }
+        false
     }
 
     /// Tells the replica that the backfill has ended, so that it now has the whole queue.
     pub(super) fn complete(&mut self, context: &mut Context, queue: &Bytes) {
         self.send(context, queue, Change::Seen(Vec::new()));
         if let Some(feed) = &mut self.current {
-            feed.begun = feed.seq;
-            feed.backfill.iter_mut().for_each(|it| it.reader = None);
+            feed.complete_at = feed.seq;
+            if let Some(backfill) = &mut feed.backfill {
+                backfill.reader = None;
+            }
         }
     }
 
     /// The tasks whose bodies `node` already has, or `None` if that node does not have the current
     /// replica.
     pub(super) fn held_by(&mut self, node: Instance) -> Option<&mut Held> {
-        Some(&mut self.current.as_mut().filter(|it| it.to == node)?.held)
+        let feed = self.current.as_mut().filter(|it| it.to == node)?;
+        Some(&mut feed.held)
     }
 
     pub(in crate::queues::owner) fn is_complete(&self) -> bool {
         self.current
             .as_ref()
-            .is_some_and(|feed| feed.acked >= feed.begun)
+            .is_some_and(|feed| feed.acked >= feed.complete_at)
     }
 
     /// Starts or clears the time for which the queue has lacked a complete replica. That time runs

@@ -22,7 +22,7 @@ impl OwnedQueue {
     pub(in crate::queues::owner) fn give_at_most(
         &mut self,
         context: &mut Context,
-        most: usize,
+        max: usize,
     ) -> usize {
         if !self.has_deliveries(context) || !self.is_settled(context) {
             return 0;
@@ -30,18 +30,19 @@ impl OwnedQueue {
         let copy = &mut self.copy;
         let outage = self.redelivery.outage();
         self.consumers
-            .give(context, copy, outage, &self.chores, &mut self.counts, most)
+            .give(context, copy, outage, &self.chores, &mut self.counts, max)
     }
 
     fn has_deliveries(&self, context: &mut Context) -> bool {
-        let is_idle = !self.store().has_ready() || self.workers().is_empty() || self.is_paused();
-        !is_idle && context.cached_owner_of(self.name()) == context.me
+        let can_deliver =
+            self.store().has_ready() && !self.workers().is_empty() && !self.is_paused();
+        can_deliver && context.cached_owner_of(self.name()) == context.me
     }
 
     /// Whether the queue need not wait for other copies, or for bulk work on its tasks.
     pub(in crate::queues::owner) fn is_settled(&self, context: &Context) -> bool {
         !context.is_arriving(self.name())
-            && !context.incoming.lacks_ids(self.name())
+            && !context.incoming.awaits_ids(self.name())
             && !self.has_chores(context)
     }
 

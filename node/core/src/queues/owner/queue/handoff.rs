@@ -135,12 +135,13 @@ impl Handoff {
             });
         }
 
-        let has_ids =
+        let owner_has_ids =
             matches!(self.phase, Phase::Acked(it) if it == to) && self.merges == copy.merges();
-        if self.transfer_to(to).is_none() && !(has_ids && self.is_complete(copy)) {
+        let is_done = owner_has_ids && self.is_complete(copy);
+        if self.transfer_to(to).is_none() && !is_done {
             self.stop(context, copy.name());
             if to != context.me && !arrival.may_be_behind(to, now) {
-                let reader = if has_ids {
+                let reader = if owner_has_ids {
                     Reader::of_tasks()
                 } else {
                     Reader::new()

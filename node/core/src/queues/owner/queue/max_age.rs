@@ -37,24 +37,28 @@ impl Sweep {
         };
 
         let now = context.now;
-        let is_old = |it: &(TaskId, &Task)| is_waiting(it.1.state()) && it.1.age(now) >= max;
+        let is_old = |(_, task): &(TaskId, &Task)| is_waiting(task.state()) && task.age(now) >= max;
         let front: Vec<_> = copy
             .store()
             .fresh()
             .take_while(is_old)
             .take(BATCH_IDS)
-            .map(|it| it.0)
+            .map(|(id, _)| id)
             .collect();
         self.is_behind = front.len() == BATCH_IDS;
         drop_tasks(context, copy, front);
 
         if now >= self.due_at {
-            let part: Vec<_> = copy.store().after(self.after).take(SWEPT_TASKS).collect();
-            self.after = part
+            let section: Vec<_> = copy.store().after(self.after).take(SWEPT_TASKS).collect();
+            self.after = section
                 .get(SWEPT_TASKS - 1)
-                .map_or(Order::START, |it| it.1.order);
+                .map_or(Order::START, |(_, task)| task.order);
             self.due_at = now + MAX_AGE_SWEEP_EVERY;
-            let old = part.into_iter().filter(is_old).map(|it| it.0).collect();
+            let old = section
+                .into_iter()
+                .filter(is_old)
+                .map(|(id, _)| id)
+                .collect();
             drop_tasks(context, copy, old);
         }
     }
@@ -64,7 +68,8 @@ impl Sweep {
 /// the queue is an edge's outbox for last values or published messages.
 pub(super) fn limit(context: &Context, copy: &ReplicatedCopy) -> Option<Time> {
     let max = context.rule(copy.name()).jobs.max_age;
-    max.filter(|_| ![VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]))
+    let is_outbox = [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
+    if is_outbox { None } else { max }
 }
 
 /// Drops these tasks because they are older than `max-age`: counts the drop, and records their ids

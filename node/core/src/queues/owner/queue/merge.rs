@@ -45,7 +45,9 @@ pub(super) fn merge_piece(
     for entry in std::mem::take(&mut piece.tasks) {
         let id = entry.task.id;
         if copy.content().finished.contains(id) {
-            piece.finished.extend(rest_of(copy.content(), &entry));
+            piece
+                .finished
+                .extend(missing_finished_range(copy.content(), &entry));
             continue;
         }
 
@@ -53,10 +55,16 @@ pub(super) fn merge_piece(
         if copy.store().contains(id) {
             known.push(id);
             let retries = retries.get(&id).copied().unwrap_or(0);
-            revived.extend(follow_retries(context, copy, &mut task, retries).then_some(id));
+            if merge_retries(context, copy, &mut task, retries) {
+                revived.insert(id);
+            }
             let mark = marks.get(&id).copied();
-            revived.extend(follow_job(context, copy, &task, mark).then_some(id));
-            outdated.extend(has_missed_failure(copy.content(), &task).then_some(id));
+            if adopt_running_job(context, copy, &task, mark) {
+                revived.insert(id);
+            }
+            if has_missed_failure(copy.content(), &task) {
+                outdated.insert(id);
+            }
         } else {
             piece.tasks.push(entry);
         }
@@ -152,17 +160,17 @@ pub(super) fn merge_finished(
 /// Compares how often a task was revived from the dead letters in this copy and in another copy
 /// (`retries`), and resets the failure count on the side that has missed a revival. Returns whether
 /// a dead letter of this copy is revived. The merge then treats it as a new task.
-fn follow_retries(
+fn merge_retries(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
-    theirs: &mut Carried,
+    remote: &mut Carried,
     retries: u8,
 ) -> bool {
-    let id = theirs.id;
-    let own = copy.store().notes().of(theirs.id).retries;
+    let id = remote.id;
+    let own = copy.store().notes().of(remote.id).retries;
     if retries < own {
-        theirs.attempt = Attempts::NONE;
-        theirs.standing = Standing::Ready;
+        remote.attempt = Attempts::NONE;
+        remote.standing = Standing::Ready;
     }
 
     let is_revived = retries > own && copy.store().state(id) == Some(State::Dead);
@@ -179,38 +187,38 @@ fn follow_retries(
     is_revived
 }
 
-/// If a task waits in this copy but runs according to `theirs`, clears its local state, so that the
+/// If a task waits in this copy but runs according to `remote`, clears its local state, so that the
 /// merge adopts the running state. Returns whether it did so.
 ///
 /// It does so only if the worker reports progress, in which case `mark` is set, and if this copy
 /// has no sign that the attempt has already ended.
-fn follow_job(
+fn adopt_running_job(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
-    theirs: &Carried,
+    remote: &Carried,
     mark: Option<u8>,
 ) -> bool {
-    let id = theirs.id;
+    let id = remote.id;
     let store = copy.store();
-    let is_running = theirs.standing == Standing::Given
+    let is_running = remote.standing == Standing::Given
         && mark.is_some_and(|it| !store.notes().of(id).has_expired(it));
     let has_missed_start = |task: &Task| {
         is_waiting(task.state())
             && task.tried_by().is_empty()
-            && task.attempt.failures() <= theirs.attempt.failures()
+            && task.attempt.failures() <= remote.attempt.failures()
     };
-    let follows = is_running && store.get(id).is_some_and(has_missed_start);
-    if follows {
+    let adopts = is_running && store.get(id).is_some_and(has_missed_start);
+    if adopts {
         copy.note_delay(context, id, None);
         copy.states().set(id, State::Uncommitted);
     }
-    follows
+    adopts
 }
 
-/// Whether a task waits in `copy`, and its version from another copy (`theirs`) has more failures.
-fn has_missed_failure(copy: &QueueCopy, theirs: &Carried) -> bool {
-    copy.store.get(theirs.id).is_some_and(|task| {
-        is_waiting(task.state()) && theirs.attempt.failures() > task.attempt.failures()
+/// Whether a task waits in `copy`, and its version from another copy (`remote`) has more failures.
+fn has_missed_failure(copy: &QueueCopy, remote: &Carried) -> bool {
+    copy.store.get(remote.id).is_some_and(|task| {
+        is_waiting(task.state()) && remote.attempt.failures() > task.attempt.failures()
     })
 }
 
@@ -232,32 +240,32 @@ fn due_too_early(
             matches!(note, Note::Delay(ms) if Time::from_millis(*ms) > left + DELAY_TOLERANCE)
                 && retries.get(id).copied().unwrap_or(0) == own.retries
         })
-        .map(|it| it.0)
+        .map(|(id, _)| *id)
         .collect();
     piece
         .tasks
         .iter()
         .map(|it| &it.task)
-        .filter(|theirs| {
-            longer.contains(&theirs.id)
-                && copy.store.get(theirs.id).is_some_and(|task| {
-                    is_waiting(task.state()) && theirs.attempt.failures() == task.attempt.failures()
+        .filter(|remote| {
+            longer.contains(&remote.id)
+                && copy.store.get(remote.id).is_some_and(|task| {
+                    is_waiting(task.state()) && remote.attempt.failures() == task.attempt.failures()
                 })
         })
         .map(|it| it.id)
         .collect()
 }
 
-/// Merges a task's state and failure count from another copy (`theirs`) into the owner's copy.
+/// Merges a task's state and failure count from another copy (`remote`) into the owner's copy.
 /// `holder` is the worker that is known to have the task, if any.
 fn take_over(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
     redelivery: &mut Redelivery,
-    theirs: &Carried,
+    remote: &Carried,
     holder: Option<WorkerId>,
 ) {
-    let id = theirs.id;
+    let id = remote.id;
     let Some(task) = copy.store().get(id) else {
         return;
     };
@@ -266,21 +274,25 @@ fn take_over(
     // Let a ready task take the other copy's state if the former owner has already given it to a
     // worker. It is only ready here because the pusher's node has resent it to this owner.
     let is_resent =
-        theirs.standing == Standing::Given && state == State::Ready && attempt.failures() == 0;
+        remote.standing == Standing::Given && state == State::Ready && attempt.failures() == 0;
     if is_resent && (context.is_new_owner(copy.name()) || context.incoming.precedes(copy.name())) {
         state = State::Uncommitted;
     }
 
     let failed = redelivery.take_early_failure(id);
     let has_failed = failed.is_some();
-    let failed = failed.filter(|_| state == State::Uncommitted);
-    let rejection = failed.and_then(|it| end_attempt(context, copy, theirs, it, holder));
+    let rejection = match failed {
+        Some(failed) if state == State::Uncommitted => {
+            end_attempt(context, copy, remote, failed, holder)
+        }
+        _ => None,
+    };
 
     let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.awake_time());
     let is_running = matches!(state, State::Given(..) | State::Reserved(..));
-    let next = match (state, theirs.standing) {
+    let next = match (state, remote.standing) {
         // Make the task a dead letter if it is one in the other copy, unless it is running here. If
-        // an operator has retried it since, `follow_retries` has already reset `theirs`.
+        // an operator has retried it since, `merge_retries` has already reset `remote`.
         (_, Standing::Dead) if !is_running => State::Dead,
         _ if rejection.is_some() => State::Dead,
         (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.awake_time()),
@@ -294,12 +306,13 @@ fn take_over(
         (state, _) => state,
     };
     let is_continued = state == State::Uncommitted && next != State::Ready;
-    let is_again = theirs.standing == Standing::Given && !is_continued;
-    let mut merged = attempt.merge(theirs.attempt).flagged_if(is_again);
+    let is_redelivered = remote.standing == Standing::Given && !is_continued;
+    let mut merged = attempt.merge(remote.attempt).flagged_if(is_redelivered);
     if rejection.is_some() {
         merged = merged.with_failures((merged.failures() + 1).min(Attempts::MAX_FAILURES));
     }
-    if merged.failures() != attempt.failures() || next == State::Dead && state != State::Dead {
+    let becomes_dead = next == State::Dead && state != State::Dead;
+    if merged.failures() != attempt.failures() || becomes_dead {
         let attempt = merged;
         let dead = next == State::Dead;
         copy.change(context, Change::Attempt { id, attempt, dead });
@@ -323,25 +336,26 @@ fn take_over(
 fn end_attempt(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
-    theirs: &Carried,
+    remote: &Carried,
     failed: EarlyFailure,
     holder: Option<WorkerId>,
 ) -> Option<Failure> {
-    let id = theirs.id;
+    let id = remote.id;
     if failed.mark == copy.store().notes().of(id).progress {
         copy.note_progress(context, id, None);
     }
 
     // A replica lists the running tasks as ready, and marks them when it is promoted.
-    let is_running = theirs.standing == Standing::Given;
-    let may_be_running = theirs.standing == Standing::Ready && theirs.attempt.is_any();
+    let is_running = remote.standing == Standing::Given;
+    let may_be_running = remote.standing == Standing::Ready && remote.attempt.is_any();
     let why = failed.failure.why;
     if why == FailureKind::Rejected && holder.is_none() && (is_running || may_be_running) {
         return Some(failed.failure);
     }
 
     let due_at = copy.store().notes().of(id).due_at;
-    if is_running || may_be_running && due_at.is_none_or(|at| at <= context.now) {
+    let is_due = due_at.is_none_or(|at| at <= context.now);
+    if is_running || (may_be_running && is_due) {
         copy.note_retry_delay(context, id, why);
     }
     None
@@ -359,20 +373,20 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
             continue;
         }
 
-        let mut here: Vec<(TaskId, &Task)> = all
+        let mut stored: Vec<(TaskId, &Task)> = all
             .iter()
             .filter_map(|id| Some((*id, content.store.get(*id)?)))
             .collect();
         if all.iter().any(|id| content.finished.contains(*id)) {
-            done.extend(here.iter().map(|(id, _)| *id));
-        } else if here.len() > 1 {
-            here.sort_by_key(|(_, task)| (precedence(task.state()), task.order));
-            let is_marked = here[1..].iter().any(|(_, task)| task.may_be_delivered());
-            let stays = here[0].0;
-            let attempt = here[0].1.attempt;
-            duplicates.extend(here[1..].iter().map(|(id, _)| *id));
+            done.extend(stored.iter().map(|(id, _)| *id));
+        } else if stored.len() > 1 {
+            stored.sort_by_key(|(_, task)| (precedence(task.state()), task.order));
+            let is_marked = stored[1..].iter().any(|(_, task)| task.may_be_delivered());
+            let (survivor, task) = stored[0];
+            let attempt = task.attempt;
+            duplicates.extend(stored[1..].iter().map(|(id, _)| *id));
             if is_marked {
-                copy.states().set_attempt(stays, attempt.flagged());
+                copy.states().set_attempt(survivor, attempt.flagged());
             }
         }
     }
@@ -387,7 +401,7 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
 /// The range of ids to record as finished when a task arrives that `copy` has already finished. A
 /// task also stands for the unused numbers since its origin's previous task in this queue, so that
 /// finished ranges have no gaps. `None` if `copy` already has the range.
-fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
+fn missing_finished_range(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
     let origin = entry.task.id.origin;
     let first = entry.first();
     let is_known = copy.finished.contains(TaskId {

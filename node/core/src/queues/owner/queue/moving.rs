@@ -45,8 +45,8 @@ impl OwnedQueue {
             let items = left.items.max(all.items.min(1));
             moving.handing_off = moving.handing_off + Amount { items, ..left };
         } else if let Some(left) = self.feeds().backfill().map(|it| it.left()) {
-            moving.unreplicated =
-                moving.unreplicated + if left.items < all.items { left } else { all };
+            let unreplicated = if left.items < all.items { left } else { all };
+            moving.unreplicated = moving.unreplicated + unreplicated;
         }
     }
 
@@ -117,10 +117,14 @@ impl OwnedQueue {
     /// window. It should if all received pieces are acked and a worker is free, or if its acks are
     /// stalled and the received tasks are running out.
     pub(in crate::queues::owner) fn wants_pieces(&self, context: &Context) -> bool {
-        match self.arrival.has_unacked() {
-            _ if self.is_paused() && !context.incoming.lacks_ids(self.name()) => false,
-            true => self.arrival.is_starving(self.store(), context.now),
-            false => self.workers().free().next().is_some(),
+        if self.is_paused() && !context.incoming.awaits_ids(self.name()) {
+            return false;
+        }
+
+        if self.arrival.has_unacked() {
+            self.arrival.is_starving(self.store(), context.now)
+        } else {
+            self.workers().free().next().is_some()
         }
     }
 
@@ -263,9 +267,10 @@ impl OwnedQueue {
     pub(super) fn is_replica_in_place(&self, context: &Context) -> bool {
         let mesh = &context.mesh;
         let replica = self.feeds().replica();
-        let stays = |node| mesh.is_reachable(node) && mesh.ring().members().any(|it| it == node);
+        let is_usable =
+            |node| mesh.is_reachable(node) && mesh.ring().members().any(|it| it == node);
         replica == context.replica_of(self.name())
-            || replica.is_some_and(stays) && !context.owns(self.name())
+            || replica.is_some_and(is_usable) && !context.owns(self.name())
     }
 
     /// A node acks the changes of a queue up to `seq`. Returns whether the ack is from the current
@@ -311,7 +316,7 @@ impl OwnedQueue {
         releases: &mut Releases,
         peer: Instance,
     ) {
-        self.commits.answer_again(context, peer, self.copy.name());
+        self.commits.resend_ack(context, peer, self.copy.name());
         self.consumers.handle_link_up(peer);
         if let Some(transfer) = self.handoff.transfer_to(peer) {
             transfer.rewind(context);

@@ -27,12 +27,12 @@ struct Selection {
 }
 
 impl Selection {
-    /// The first of `tasks`, until they reach the number or the bytes of `most`.
-    fn of<'a>(tasks: impl Iterator<Item = (TaskId, &'a Task)>, most: Amount) -> Self {
+    /// The first of `tasks`, until they reach the number or the bytes of `limit`.
+    fn of<'a>(tasks: impl Iterator<Item = (TaskId, &'a Task)>, limit: Amount) -> Self {
         let mut selection = Self::default();
         let mut bytes = 0;
         for (id, task) in tasks {
-            if selection.ids.len() >= most.items || bytes >= most.bytes {
+            if selection.ids.len() >= limit.items || bytes >= limit.bytes {
                 selection.has_more = true;
                 break;
             }
@@ -145,7 +145,7 @@ impl OwnedQueue {
     }
 
     fn switch(&mut self, context: &mut Context, pauses: bool, wall: Time) {
-        // An operator repeats a command until it is confirmed, which must not begin again.
+        // An operator repeats a command until it is confirmed. A repeat must not restart it.
         let is_recent = |at: Time| context.now < at + COMMAND_REPEATED_WITHIN;
         if pauses == self.is_paused() && self.switched_at.is_some_and(is_recent) {
             return;
@@ -185,12 +185,15 @@ fn select_removed<'a>(
     tasks: impl Iterator<Item = (TaskId, &'a Task)>,
     operation: Operation,
 ) -> Selection {
-    let is_meant: fn(State) -> bool = match operation {
+    let is_selected: fn(State) -> bool = match operation {
         Operation::Purge => is_waiting,
         Operation::Delete => |state| state != State::Uncommitted,
         _ => return Selection::default(),
     };
-    Selection::of(tasks.filter(|it| is_meant(it.1.state())), MAX_REMOVED)
+    Selection::of(
+        tasks.filter(|(_, task)| is_selected(task.state())),
+        MAX_REMOVED,
+    )
 }
 
 /// Makes these dead letters ready again.
@@ -205,7 +208,9 @@ fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
         copy.states().note_due(id, context.now);
         let notes = copy.store().notes().of(id);
         changed.push((id, Note::Retries(notes.retries.saturating_add(1))));
-        changed.extend((notes.free_mark > 0).then_some((id, Note::FreeMark(0))));
+        if notes.free_mark > 0 {
+            changed.push((id, Note::FreeMark(0)));
+        }
     }
     if !changed.is_empty() {
         copy.change(context, Change::Merge(Piece::of_notes(changed)));
@@ -248,7 +253,7 @@ pub(in crate::queues::owner) fn waiting<'a>(
     tasks: impl Iterator<Item = (TaskId, &'a Task)>,
     now: Time,
 ) -> impl Iterator<Item = WaitingTask> {
-    let tasks = tasks.filter(|it| is_waiting(it.1.state()));
+    let tasks = tasks.filter(|(_, task)| is_waiting(task.state()));
     tasks.map(move |(id, task)| WaitingTask {
         id,
         attempts: task.attempt.failures(),

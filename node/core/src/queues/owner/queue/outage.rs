@@ -50,11 +50,18 @@ pub(super) struct Outage {
     failed_at: Time,
     episode: Option<Episode>,
     is_active: bool,
-    /// The first task that has failed since the last success, and whether a second task has failed,
-    /// too.
-    failed: Option<(TaskId, bool)>,
-    /// By how many of the recent failures those that workers have postponed outnumber the others.
+    first_failure: Option<FirstFailure>,
+    /// Among the recent failures, the number that workers have postponed minus the number of
+    /// others.
     postponed: i8,
+}
+
+/// The first task that has failed since the last success.
+#[derive(Clone, Copy, Debug)]
+struct FirstFailure {
+    id: TaskId,
+    /// Whether another task has failed, too.
+    has_others: bool,
 }
 
 /// The tasks that have failed since the workers were last known to be healthy.
@@ -66,7 +73,7 @@ struct Streak {
     deliveries: Vec<Delivery>,
     /// Up to [`MIN_TASKS`] tasks that have failed since the queue's last success, and had no
     /// earlier failures. `began_at` is the time of the first failure after that success.
-    in_a_row: BTreeSet<TaskId>,
+    consecutive: BTreeSet<TaskId>,
     began_at: Option<Time>,
 }
 
@@ -119,7 +126,7 @@ impl Outage {
     /// Whether at least two different tasks have failed since the queue's last success, which hints
     /// at an outage of the workers.
     pub(super) fn is_suspected(&self) -> bool {
-        self.failed.is_some_and(|it| it.1)
+        self.first_failure.is_some_and(|it| it.has_others)
     }
 
     /// When to retry a task that fails now, or `None` if the workers have no outage. In an outage,
@@ -141,14 +148,16 @@ impl Outage {
         tasks: &[TaskId],
         now: Time,
     ) {
-        self.failed = None;
-        let failed = self.streak.deliveries.iter().max();
-        let is_earlier = |id: &TaskId| delivery(store, *id).is_some_and(|it| Some(&it) < failed);
-        if failed.is_some() && tasks.iter().all(is_earlier) {
+        self.first_failure = None;
+        let is_earlier =
+            |id: &TaskId, failed: &Delivery| delivery(store, *id).is_some_and(|it| it < *failed);
+        if let Some(last_failed) = self.streak.deliveries.iter().max()
+            && tasks.iter().all(|id| is_earlier(id, last_failed))
+        {
             // Do not end an outage: these tasks were delivered before the failed tasks, so the
             // workers may have broken since. But restart the count of failures in a row, which
             // begins an outage: bad tasks may simply fail faster than good tasks finish.
-            self.streak.in_a_row = Default::default();
+            self.streak.consecutive = Default::default();
             self.streak.began_at = Default::default();
             return;
         }
@@ -195,21 +204,24 @@ impl Outage {
         let is_spared = is_last && worker.is_some_and(|it| it.record.is_broken());
         self.failed_at = context.now;
 
-        let (first, has_others) = self.failed.get_or_insert((id, false));
-        *has_others |= *first != id;
+        let first = self.first_failure.get_or_insert(FirstFailure {
+            id,
+            has_others: false,
+        });
+        first.has_others |= first.id != id;
         if !self.is_active && !context.rule(copy.name()).max_outage().is_zero() {
             self.streak
                 .add(copy, id, is_last && !is_spared, context.now);
             self.detect(context, copy, workers, is_last);
         }
 
-        match self.is_active {
-            true => (
-                failures_of(copy, id).max(min_failures(copy, id, self.is_doubted())),
-                false,
-            ),
-            false if is_spared => (before, false),
-            false => ((before + 1).min(Attempts::MAX_FAILURES), is_last),
+        if self.is_active {
+            let min = min_failures(copy, id, self.blames_tasks());
+            (failures_of(copy, id).max(min), false)
+        } else if is_spared {
+            (before, false)
+        } else {
+            ((before + 1).min(Attempts::MAX_FAILURES), is_last)
         }
     }
 
@@ -232,7 +244,9 @@ impl Outage {
             // While an operator has paused the queue, keep moving the start of the outage to now.
             // An outage excuses failures only for a limited time, which the pause must not use up.
             self.failed_at = now;
-            self.episode.iter_mut().for_each(|it| it.began_at = now);
+            if let Some(episode) = &mut self.episode {
+                episode.began_at = now;
+            }
         }
 
         let is_over = match self.since() {
@@ -247,7 +261,8 @@ impl Outage {
             self.end(copy.states(), workers, now);
             *self = Self::default();
         }
-        self.detect(context, copy, workers, false);
+        let is_urgent = false;
+        self.detect(context, copy, workers, is_urgent);
     }
 
     /// Ends the outage, if there is one, and makes the failed tasks ready at once.
@@ -274,7 +289,7 @@ impl Outage {
         let streak = &self.streak;
         let is_early =
             || !streak.is_long(now) || workers.is_mostly_healthy(streak.began_at.unwrap_or(now));
-        if streak.in_a_row.len() < MIN_TASKS || !is_urgent && is_early() {
+        if streak.consecutive.len() < MIN_TASKS || !is_urgent && is_early() {
             return;
         }
 
@@ -303,12 +318,12 @@ impl Outage {
                 .push_back(Output::Outage(copy.name().clone(), limit));
         }
         self.is_active = true;
-        self.streak.undo(context, copy, self.is_doubted());
+        self.streak.undo(context, copy, self.blames_tasks());
     }
 
     /// Whether the outage has ended and returned so often that the tasks are probably bad, rather
     /// than the workers.
-    fn is_doubted(&self) -> bool {
+    fn blames_tasks(&self) -> bool {
         self.episode.is_some_and(|it| it.relapses >= MAX_RELAPSES)
     }
 }
@@ -319,8 +334,8 @@ impl Streak {
         let known = self.tasks.get(&id).map(|it| it.failures_before);
         let failures_before = known.unwrap_or_else(|| failures_of(copy, id));
         let is_new = failures_before <= initial_failures(copy, id);
-        if is_new && self.in_a_row.len() < MIN_TASKS {
-            self.in_a_row.insert(id);
+        if is_new && self.consecutive.len() < MIN_TASKS {
+            self.consecutive.insert(id);
         }
         if is_new && known.is_none() && self.deliveries.len() < MIN_TASKS {
             self.deliveries.extend(delivery(copy.store(), id));
@@ -345,10 +360,10 @@ impl Streak {
     }
 
     /// Gives the tasks back the attempts that they have used in this run of failures, because the
-    /// workers were at fault. This also revives the resulting dead letters. With `is_doubted`, the
-    /// tasks may be at fault after all, so each task's first failure stays counted.
-    fn undo(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, is_doubted: bool) {
-        self.in_a_row.clear();
+    /// workers were at fault. This also revives the resulting dead letters. With `blames_tasks`,
+    /// the tasks may be at fault after all, so each task's first failure stays counted.
+    fn undo(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, blames_tasks: bool) {
+        self.consecutive.clear();
         for (id, task) in std::mem::take(&mut self.tasks) {
             match copy.store().state(id) {
                 Some(State::Dead) if task.is_exhausted => {
@@ -358,7 +373,9 @@ impl Streak {
                 Some(State::Dead) | None => continue,
                 Some(_) => {}
             }
-            let counted = task.failures_before.max(min_failures(copy, id, is_doubted));
+            let counted = task
+                .failures_before
+                .max(min_failures(copy, id, blames_tasks));
             let failures = failures_of(copy, id).min(counted);
             let attempt = Attempts::new(failures).flagged();
             let dead = false;
@@ -378,10 +395,10 @@ fn initial_failures(copy: &ReplicatedCopy, id: TaskId) -> u8 {
 }
 
 /// The lowest count of failures for a task that has failed in an outage of the workers. It is
-/// normally 0, because such failures are not counted. With `is_doubted`, the tasks are probably at
-/// fault after all, so the task's first failure is counted.
-fn min_failures(copy: &ReplicatedCopy, id: TaskId, is_doubted: bool) -> u8 {
-    if is_doubted {
+/// normally 0, because such failures are not counted. With `blames_tasks`, the tasks are probably
+/// at fault after all, so the task's first failure is counted.
+fn min_failures(copy: &ReplicatedCopy, id: TaskId, blames_tasks: bool) -> u8 {
+    if blames_tasks {
         initial_failures(copy, id) + 1
     } else {
         0

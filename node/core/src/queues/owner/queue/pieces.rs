@@ -61,7 +61,9 @@ impl Pieces {
     /// Sorts the postponed tasks that are left by the time at which they are due, with dead letters
     /// last. Earlier places become invalid, so all pieces must be acked.
     pub(super) fn sort_postponed(&mut self, store: &Store) {
-        if let Some(next) = self.next.filter(|_| !self.is_sorted) {
+        if !self.is_sorted
+            && let Some(next) = self.next
+        {
             let is_dead = |id| store.state(id) == Some(State::Dead);
             let left = &mut self.postponed[next..];
             left.sort_by_cached_key(|id| (is_dead(*id), store.notes().of(*id).due_at));
@@ -72,7 +74,10 @@ impl Pieces {
     /// Whether the next piece begins with a postponed task that workers cannot use yet.
     pub(super) fn can_wait(&self, context: &Context, copy: &ReplicatedCopy) -> bool {
         let mut unread = self.unread(copy.store());
-        self.has_read_due() && (unread.next()).is_some_and(|it| can_wait(context, copy, it.0))
+        self.has_read_due()
+            && unread
+                .next()
+                .is_some_and(|(id, _)| can_wait(context, copy, id))
     }
 
     pub(super) fn place(&self) -> Place {
@@ -103,7 +108,9 @@ impl Pieces {
         let is_large = copy.store().bytes() > bytes;
         let postpones = |id| {
             let waits = is_large && can_wait(context, copy, id);
-            self.postponed.extend(waits.then_some(id));
+            if waits {
+                self.postponed.push(id);
+            }
             waits
         };
         let mut read = self.reader.read_except(content, bytes, postpones, now);
@@ -122,5 +129,6 @@ fn can_wait(context: &Context, copy: &ReplicatedCopy, id: TaskId) -> bool {
         return false;
     }
     let due_at = copy.store().notes().of(id).due_at;
-    due_at > Some(context.now + HANDOFF_DUE_WITHIN) || copy.store().state(id) == Some(State::Dead)
+    let is_due_later = due_at.is_some_and(|at| at > context.now + HANDOFF_DUE_WITHIN);
+    is_due_later || copy.store().state(id) == Some(State::Dead)
 }

@@ -159,6 +159,7 @@ impl Redelivery {
         report: FailureReport<'_>,
     ) {
         let worker_id = report.worker_id;
+        let (worker_node, _) = worker_id;
         let mut tasks = report.tasks;
         let failure = report.failure;
         if failure.why == FailureKind::Expired {
@@ -179,7 +180,7 @@ impl Redelivery {
             .collect();
         consumers.take_from(&worker_id, &tasks);
 
-        if is_unseen && report.from == worker_id.0 {
+        if is_unseen && report.from == worker_node {
             // Stop deliveries to the worker: its node could not pass these tasks on, and would
             // return further tasks, too. Do not do so for a report that a former owner has
             // forwarded, because the worker may have registered again since.
@@ -234,11 +235,12 @@ impl Redelivery {
         // Treat the worker's oldest task as timed out, not just lost, if three quarters of its
         // timeout have passed. The worker's node drops an overdue task when the worker asks for
         // more tasks, and that can happen just before the owner's own timer expires.
-        let almost = context.rule(copy.name()).time * 3 / 4;
+        let almost_timeout = context.rule(copy.name()).time * 3 / 4;
         for id in lost.tasks {
             if let Some(State::Given(Some(by), since)) = copy.store().state(id)
-                && (by, Some(id)) == (worker_id, first)
-                && since + almost <= now
+                && by == worker_id
+                && first == Some(id)
+                && since + almost_timeout <= now
             {
                 self.time_out(context, copy, workers, (id, Some(by)), FailureKind::Stuck);
                 continue;
@@ -289,7 +291,7 @@ impl Redelivery {
         consumers: &mut Consumers,
     ) {
         let now = context.awake_time();
-        let Some(time) = now.before(context.rule(copy.name()).time) else {
+        let Some(cutoff) = now.before(context.rule(copy.name()).time) else {
             return;
         };
 
@@ -297,7 +299,7 @@ impl Redelivery {
         // in this loop, because a task that times out remains in its worker's list of tasks.
         let mut first = HashMap::new();
         let mut slow = BTreeSet::new();
-        while let Some(id) = copy.store().given_before(time)
+        while let Some(id) = copy.store().given_before(cutoff)
             && let Some(State::Given(by, _)) = copy.store().state(id)
         {
             let worker = by.and_then(|by| consumers.pool().get(&by));
@@ -364,7 +366,8 @@ impl Redelivery {
         (id, by): Attempt,
         why: FailureKind,
     ) {
-        if !std::mem::replace(&mut self.has_timed_out, true) {
+        if !self.has_timed_out {
+            self.has_timed_out = true;
             let timeout = Output::TaskTimeout(copy.name().clone(), context.rule(copy.name()).time);
             context.outputs.push_back(timeout);
         }
@@ -404,13 +407,13 @@ impl Redelivery {
         }
 
         let reserved = reservation(copy.store(), id, why, context.awake_time());
-        if let Some(reserved) = reserved.filter(|_| !is_reported) {
+        if !is_reported && let Some(reserved) = reserved {
             return copy.states().set(id, reserved);
         }
 
         let is_failure = why.is_counted() && why != Rejected;
         let is_excused = is_failure && from.is_some_and(|it| workers.note_failure(&it, now));
-        let (failed, dead) = match why {
+        let (failures, dead) = match why {
             Rejected => {
                 self.outage.note_rejected(id);
                 ((attempt.failures() + 1).min(Attempts::MAX_FAILURES), true)
@@ -421,21 +424,21 @@ impl Redelivery {
             _ => (attempt.failures(), false),
         };
 
-        let attempt = if failed > attempt.failures() {
-            attempt.with_failures(failed)
+        let attempt = if failures > attempt.failures() {
+            attempt.with_failures(failures)
         } else {
-            Attempts::new(failed).flagged()
+            Attempts::new(failures).flagged()
         };
         let rule = context.rule(copy.name()).jobs;
         let waits = !dead && (!is_excused || matches!(why, Deferred(_)));
-        let delay = why.delay(&rule, id, failed).filter(|_| waits);
+        let delay = why.delay(&rule, id, failures).filter(|_| waits);
         let next = match (self.outage.next_turn(copy.store(), now), why) {
             _ if dead => State::Dead,
             (Some(turn), _) if is_failure => State::Later(turn),
             // Apply the default retry delay as `Later`, a state that the replica is not told of.
             // The delay is too short to be worth replicating.
             (_, Failed) if waits && delay.is_none() => {
-                State::Later(now + backoff(&rule, id, failed))
+                State::Later(now + backoff(&rule, id, failures))
             }
             _ => State::Ready,
         };
@@ -484,24 +487,24 @@ impl Redelivery {
         failure: &Failure,
     ) {
         let now = context.now;
-        let whole = &failure.reason;
+        let full_reason = &failure.reason;
         let is_postponed = matches!(failure.why, FailureKind::Deferred(_))
             && context.rule(copy.name()).jobs.expects_postponing();
         if failure.why.is_counted() && !is_postponed {
             self.failing.note_failure(copy.store(), id, now);
         }
 
-        let short = whole.slice(..text::boundary(whole, RETRY_REASON_BYTES));
+        let short_reason = full_reason.slice(..text::boundary(full_reason, RETRY_REASON_BYTES));
         match copy.store().state(id) {
             Some(State::Dead) => {
-                let reason = dead_letters::reason(context, copy.store(), whole);
+                let reason = dead_letters::reason(context, copy.store(), full_reason);
                 copy.note(context, id, Note::Reason(reason));
             }
             Some(State::Delayed(until)) if until >= now + LONG_RETRY_DELAY => {
-                copy.note(context, id, Note::Reason(short));
+                copy.note(context, id, Note::Reason(short_reason));
             }
-            _ if failure.why.is_counted() || !short.is_empty() => {
-                copy.states().set_reason(id, &short);
+            _ if failure.why.is_counted() || !short_reason.is_empty() => {
+                copy.states().set_reason(id, &short_reason);
             }
             _ => {}
         }

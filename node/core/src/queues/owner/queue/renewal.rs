@@ -27,7 +27,8 @@ impl Renewal {
     }
 
     pub(super) fn joined_at(&self, worker_id: WorkerId) -> Option<Awake> {
-        self.joined.filter(|it| it.0 == worker_id).map(|it| it.1)
+        let (worker, at) = self.joined?;
+        (worker == worker_id).then_some(at)
     }
 
     /// Whether a consumer that has joined the group at `started_at` may still join this queue. One
@@ -35,9 +36,11 @@ impl Renewal {
     pub(super) fn awaits(&mut self, worker_id: WorkerId, started_at: Awake, now: Awake) -> bool {
         let has_left = self.joined_at(worker_id).is_some();
         if has_left {
-            return now < *self.left_at.get_or_insert(now) + SUBSCRIPTIONS_ARRIVE_WITHIN;
+            let left_at = *self.left_at.get_or_insert(now);
+            return now < left_at + SUBSCRIPTIONS_ARRIVE_WITHIN;
         }
-        if self.awaited.replace(worker_id) != Some(worker_id) {
+        if self.awaited != Some(worker_id) {
+            self.awaited = Some(worker_id);
             self.starts += 1;
         }
         self.is_given_up |= now >= started_at + RENEWAL_TIMEOUT || self.starts > MOST_SHORT_STARTS;

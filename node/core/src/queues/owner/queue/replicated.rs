@@ -89,8 +89,8 @@ impl ReplicatedCopy {
     /// Applies a change, and sends it to the replica.
     pub(super) fn change(&mut self, context: &mut Context, change: Change) {
         match &change {
-            Change::Merge(it)
-                if !it.finished.is_empty() || it.message_ids.len() > it.tasks.len() =>
+            Change::Merge(piece)
+                if !piece.finished.is_empty() || piece.message_ids.len() > piece.tasks.len() =>
             {
                 self.merges += 1;
             }
@@ -151,12 +151,13 @@ impl ReplicatedCopy {
         let added = self.store().amount().less(before);
         context.incoming.note_added(&self.name, added);
         if source == Source::Own {
-            self.feeds
-                .backfill_mut()
-                .into_iter()
-                .for_each(|it| it.add(added));
-            let new: BTreeSet<_> = piece.ids().filter(|_| !piece.notes.is_empty()).collect();
-            piece.notes.retain(|(id, _)| !new.contains(id));
+            if let Some(backfill) = self.feeds.backfill_mut() {
+                backfill.add(added);
+            }
+            if !piece.notes.is_empty() {
+                let new: BTreeSet<_> = piece.ids().collect();
+                piece.notes.retain(|(id, _)| !new.contains(id));
+            }
             if piece.notes.is_empty() {
                 return;
             }
@@ -183,22 +184,27 @@ impl ReplicatedCopy {
         };
 
         let copy = &self.copy;
-        let twins = |id| {
+        let duplicates = |id| {
             copy.keys_of([id].into_iter())
                 .flat_map(|it| copy.deduplication.tasks(it))
         };
         let tasks: Vec<_> = tasks
-            .flat_map(|id| twins(id).copied().filter(move |it| *it != id).chain([id]))
+            .flat_map(|id| {
+                duplicates(id)
+                    .copied()
+                    .filter(move |it| *it != id)
+                    .chain([id])
+            })
             .filter_map(|id| Some((id, copy.store.get(id)?)))
-            .filter(|it| backfill.lacks(it.1))
+            .filter(|(_, task)| backfill.lacks(task))
             .collect();
-        let bytes = tasks.iter().map(|it| it.1.cost()).sum();
+        let bytes = tasks.iter().map(|(_, task)| task.cost()).sum();
         backfill.note_early(Amount {
             items: tasks.len(),
             bytes,
         });
 
-        for tasks in batches(tasks, |it| it.1.body.len()) {
+        for tasks in batches(tasks, |(_, task)| task.body.len()) {
             let mut piece = Piece::default();
             for (id, task) in tasks {
                 copy.export(id, task, &mut piece, context.now);
@@ -270,7 +276,7 @@ impl ReplicatedCopy {
         }
     }
 
-    /// The same for a command, of which all running nodes become witnesses.
+    /// Like [`Self::finish`], but for a command. All running nodes become witnesses of the removal.
     pub(super) fn remove_for_good(&mut self, context: &mut Context, tasks: Vec<TaskId>) {
         if tasks.is_empty() {
             return;
@@ -283,7 +289,7 @@ impl ReplicatedCopy {
             .collect();
         self.finish(context, tasks);
         self.last_command = self.feeds.last_change();
-        context.tell_all(&self.name, &ids, self.last_command);
+        context.notify_witnesses(&self.name, &ids, self.last_command);
     }
 
     /// Pauses or resumes the queue at the time `wall`.
@@ -291,7 +297,7 @@ impl ReplicatedCopy {
         let ids = vec![self.copy.finished.switch(pauses, wall)];
         self.change(context, Change::Merge(Piece::of_finished(ids.clone())));
         self.last_command = self.feeds.last_change();
-        context.tell_all(&self.name, &ids, self.last_command);
+        context.notify_witnesses(&self.name, &ids, self.last_command);
     }
 
     pub(super) fn last_command(&self) -> ChangeSeq {
@@ -337,10 +343,9 @@ impl ReplicatedCopy {
         }
 
         feeds.fill_from(Reader::new());
-        feeds
-            .backfill_mut()
-            .into_iter()
-            .for_each(|it| it.add(copy.store.amount()));
+        if let Some(backfill) = feeds.backfill_mut() {
+            backfill.add(copy.store.amount());
+        }
     }
 
     /// Sends the next pieces of the backfill, as far as the window admits.

@@ -32,7 +32,7 @@ pub(super) struct Retry<'a> {
     tried: &'a [WorkerId],
     /// When the task first failed, if it has only one attempt left. A worker that has registered
     /// since then, and has done no task yet, is avoided for that attempt.
-    dying_since: Option<Time>,
+    last_attempt_since: Option<Time>,
     /// How well the best worker suits the task, among all workers that are not hung.
     best: Option<Fit>,
     only: Option<WorkerId>,
@@ -44,11 +44,15 @@ impl<'a> Retry<'a> {
         let is_last = task.attempt.failures() + 1 >= attempts;
         let mut retry = Self {
             tried: task.tried_by(),
-            dying_since: task.tried.as_ref().filter(|_| is_last).map(|it| it.since),
+            last_attempt_since: task.tried.as_ref().filter(|_| is_last).map(|it| it.since),
             best: None,
             only: None,
         };
-        for (worker_id, worker) in workers.iter().filter(|_| task.tried.is_some()) {
+        if task.tried.is_none() {
+            return retry;
+        }
+
+        for (worker_id, worker) in workers.iter() {
             let fit = retry.fit(worker_id, worker);
             if retry.best.is_none_or(|best| fit < best) && !worker.is_hung(*worker_id, store) {
                 retry.best = Some(fit);
@@ -71,8 +75,8 @@ impl<'a> Retry<'a> {
     pub(super) fn choose(&self, workers: &WorkerPool, load: Load) -> Option<WorkerId> {
         let mut chosen = None;
         for (id, worker) in workers.free() {
-            let when = self.tried.iter().position(|it| *it == id);
-            let rank = (worker.is_late(), self.fit(&id, worker), when);
+            let tried_index = self.tried.iter().position(|it| *it == id);
+            let rank = (worker.is_late(), self.fit(&id, worker), tried_index);
             let is_better = chosen.is_none_or(|(best, _)| rank < best);
             if is_better && self.allows(&id, worker) && worker.takes(load) {
                 chosen = Some((rank, id));
@@ -81,11 +85,11 @@ impl<'a> Retry<'a> {
                 }
             }
         }
-        chosen.map(|it| it.1)
+        chosen.map(|(_, worker_id)| worker_id)
     }
 
     /// Whether some free worker must not get this task, and so could take a later task instead.
-    pub(super) fn passes_one_over(&self, workers: &WorkerPool) -> bool {
+    pub(super) fn excludes_free_worker(&self, workers: &WorkerPool) -> bool {
         workers.free().any(|(id, it)| !self.allows(&id, it))
     }
 
@@ -97,7 +101,7 @@ impl<'a> Retry<'a> {
             .filter(|(id, it)| self.allows(id, it))
             .filter(|(_, it)| !it.is_late())
             .min_by_key(|(_, it)| (!it.is_for_suspects(), it.busy()));
-        if let Some(worker_id) = best.map(|it| *it.0) {
+        if let Some(worker_id) = best.map(|(id, _)| *id) {
             workers.drain(&worker_id);
         }
     }
@@ -109,7 +113,9 @@ impl<'a> Retry<'a> {
 
     fn fit(&self, worker_id: &WorkerId, worker: &Worker) -> Fit {
         let record = &worker.record;
-        let may_be_broken = self.dying_since.is_some_and(|it| !record.is_trusted(it));
+        let may_be_broken = self
+            .last_attempt_since
+            .is_some_and(|it| !record.is_trusted(it));
         Fit {
             has_tried: self.tried.contains(worker_id),
             // Avoid a broken worker (one that fails tasks that others can do) only for tasks that

@@ -111,7 +111,7 @@ impl OwnedQueue {
             is_moving_away: !context.owns(self.name()),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),
-            broken: broken.map(|it| *it.0).collect(),
+            broken: broken.map(|(id, _)| *id).collect(),
             counts: self.redelivery.add_to(self.counts),
         }
     }

@@ -16,42 +16,52 @@ use crate::wire::queues::TaskId;
 /// worker pool changes. `open` contains every [`Lane`] of the queue that has a deliverable message.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
-    /// The position of the round-robin over the queue's lanes: the lane of the last delivered
-    /// message, and whether its turn is over.
-    last: Option<(Lane, bool)>,
+    /// The position of the round-robin over the queue's lanes.
+    turn: Option<Turn>,
     /// Caches which worker gets the topics in each hash bucket. The cache is valid while the worker
-    /// pool has the version `chosen_among`.
+    /// pool has the version `pool_version`.
     chosen: BTreeMap<Bucket, WorkerId>,
     buckets: BTreeSet<(WorkerId, Bucket)>,
-    chosen_among: u64,
+    pool_version: u64,
     /// The lanes of the queue that may have a message that a worker can take now. Only these are
     /// searched, so that one worker's report does not cause a search of all workers' lanes.
     open: BTreeSet<Lane>,
+}
+
+/// The turn of the lane that the last delivered message came from.
+#[derive(Clone, Copy, Debug)]
+struct Turn {
+    lane: Lane,
+    is_over: bool,
 }
 
 impl Sticky {
     /// Ends the turn of the lane that the last delivered message came from. The search for the next
     /// message then starts at the queue's next lane, so that no lane starves.
     pub(super) fn end_turn(&mut self) {
-        self.last = self.last.map(|(lane, _)| (lane, true));
+        if let Some(turn) = &mut self.turn {
+            turn.is_over = true;
+        }
     }
 
     /// Adds lanes of the queue to those that are searched for a deliverable message: the lanes
     /// whose messages have `changed`, and the lanes whose workers have changed, for example by
     /// freeing credit.
     pub(super) fn reopen(&mut self, changed: BTreeSet<Lane>, workers: &mut WorkerPool) {
-        if self.chosen_among != workers.version() {
-            self.chosen_among = workers.version();
+        if self.pool_version != workers.version() {
+            self.pool_version = workers.version();
             self.chosen = Default::default();
             self.buckets = Default::default();
             self.open.extend((0..=Bucket::MAX).map(Lane::Idle));
-            self.open.extend(workers.iter().map(|it| Lane::Held(*it.0)));
+            self.open
+                .extend(workers.iter().map(|(id, _)| Lane::Held(*id)));
         }
         for worker_id in workers.take_changed() {
             let buckets = self
                 .buckets
                 .range((worker_id, 0)..=(worker_id, Bucket::MAX));
-            self.open.extend(buckets.map(|it| Lane::Idle(it.1)));
+            self.open
+                .extend(buckets.map(|(_, bucket)| Lane::Idle(*bucket)));
             self.open.insert(Lane::Held(worker_id));
         }
         self.open
@@ -67,9 +77,9 @@ impl Sticky {
         workers: &mut WorkerPool,
         attempts: u8,
     ) -> Option<(TaskId, WorkerId)> {
-        let start = match self.last {
-            Some((lane, true)) => Excluded(lane),
-            Some((lane, false)) => Included(lane),
+        let start = match self.turn {
+            Some(turn) if turn.is_over => Excluded(turn.lane),
+            Some(turn) => Included(turn.lane),
             None => Unbounded,
         };
         loop {
@@ -88,7 +98,10 @@ impl Sticky {
                 Lane::Held(holder) => first_for(store, workers, lane, holder),
             };
             if next.is_some() {
-                self.last = Some((lane, false));
+                self.turn = Some(Turn {
+                    lane,
+                    is_over: false,
+                });
                 return next;
             }
             self.open.remove(&lane);
@@ -101,10 +114,9 @@ impl Sticky {
         if let Some(worker_id) = self.chosen.get(&bucket) {
             return Some(*worker_id);
         }
-        let ranked = workers
+        let (&worker_id, _) = workers
             .iter()
-            .max_by_key(|(id, it)| (!it.is_late(), rank(**id, bucket)));
-        let worker_id = *ranked?.0;
+            .max_by_key(|(id, worker)| (!worker.is_late(), rank(**id, bucket)))?;
         self.chosen.insert(bucket, worker_id);
         self.buckets.insert((worker_id, bucket));
         Some(worker_id)

@@ -14,10 +14,10 @@ use crate::queues::copy::{State, Task, topic_of};
 use crate::queues::timers::ABORT_TIME;
 use crate::wire::queues::TaskId;
 
-/// So many of the tasks in flight, and of those that await a retry, are searched.
+/// A search examines up to this many tasks in flight, and as many tasks that await a retry.
 const MAX_SEARCHED: usize = 1000;
 
-/// Fewer failures of a task can be chance.
+/// A task counts as failing after this many failures. Fewer can be chance.
 const MIN_FAILURES: u8 = 3;
 
 /// The task that has been the oldest of its worker for the longest time.
@@ -131,10 +131,12 @@ impl OwnedQueue {
         let (since, id, task) = self
             .tasks_that_may_fail()
             .filter_map(|(id, task)| {
-                let is_failing = task.attempt.failures() >= MIN_FAILURES;
-                Some((first_failure(task).filter(|_| is_failing)?, id, task))
+                if task.attempt.failures() < MIN_FAILURES {
+                    return None;
+                }
+                Some((first_failure(task)?, id, task))
             })
-            .min_by_key(|it| it.0)?;
+            .min_by_key(|(since, ..)| *since)?;
         let age = context.now.saturating_sub(since);
         Some(FailingTask {
             id,
@@ -158,7 +160,7 @@ impl OwnedQueue {
             Some((failed_for.min(waited), id, task))
         });
 
-        let (age, id, task) = waits.max_by_key(|it| it.0)?;
+        let (age, id, task) = waits.max_by_key(|(age, ..)| *age)?;
         Some(BlockedTopic {
             id,
             topic: Bytes::copy_from_slice(topic_of(&task.body)),
@@ -169,8 +171,11 @@ impl OwnedQueue {
     }
 }
 
-/// Only a former owner knows since when a task without workers in its history fails.
+/// When the task first failed. `None` if its history names no worker, because then only a former
+/// owner knows.
 fn first_failure(task: &Task) -> Option<Time> {
-    let tried = task.tried.as_ref().filter(|_| !task.tried_by().is_empty());
-    tried.map(|it| it.since)
+    if task.tried_by().is_empty() {
+        return None;
+    }
+    task.tried.as_ref().map(|it| it.since)
 }

@@ -15,9 +15,10 @@ pub(super) fn exceeded(context: &Context, copy: &ReplicatedCopy) -> Vec<(Reporte
     };
     let job = |id| {
         let notes = copy.store().notes().of(id);
-        let mark = notes
-            .progress
-            .filter(|_| notes.running_for(context.now) >= Some(limit))?;
+        let mark = notes.progress?;
+        if notes.running_for(context.now)? < limit {
+            return None;
+        }
         match copy.store().state(id)? {
             State::Given(by, _) => Some((ReportedTask { id, mark }, by?)),
             _ => None,
@@ -50,7 +51,9 @@ pub(super) fn abandon(context: &mut Context, copy: &mut ReplicatedCopy, id: Task
     let notes = copy.store().notes().of(id);
     let now = context.now;
     let limit = context.rule(copy.name()).jobs.time_limit;
-    if let Some((limit, mark)) = limit.zip(notes.progress) {
+    if let Some(limit) = limit
+        && let Some(mark) = notes.progress
+    {
         let left = limit.saturating_sub(notes.running_for(now).unwrap_or_default());
         let task = ReportedTask { id, mark };
         context.abandoned.add(task, copy.name().clone(), now + left);

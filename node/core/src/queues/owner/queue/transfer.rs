@@ -52,7 +52,7 @@ pub(super) struct Transfer {
     /// When a piece was last sent or acked, and how long to wait from then before unacked pieces
     /// are repeated.
     progress_at: Time,
-    patience: Time,
+    resend_timeout: Time,
     asked_at: Time,
 }
 
@@ -80,7 +80,7 @@ impl Transfer {
             held: Held::default(),
             must_park: false,
             progress_at: now,
-            patience: HANDOFF_REPEAT_AFTER,
+            resend_timeout: HANDOFF_REPEAT_AFTER,
             asked_at: now,
         }
     }
@@ -137,7 +137,8 @@ impl Transfer {
     /// or the replica to which that passes it on.
     fn node_without_room(&self, context: &Context, copy: &ReplicatedCopy) -> Option<Instance> {
         let mesh = &context.mesh;
-        if !mesh.is_any_disk_short() || !self.has_sent_task && !self.pieces.has_read_due() {
+        let has_reached_tasks = self.has_sent_task || self.pieces.has_read_due();
+        if !mesh.is_any_disk_short() || !has_reached_tasks {
             return None;
         }
 
@@ -148,10 +149,11 @@ impl Transfer {
         }
 
         let has_copy = |node| copy.feeds().nodes().any(|it| it == node);
-        let mut row = mesh.ring().owners(Partition::of_topic(copy.name()));
-        let replica = row.find(|it| *it != self.to);
-        replica
-            .filter(|it| mesh.is_disk_short(*it) && !has_copy(*it) && brings_new(&Held::default()))
+        let mut owners = mesh.ring().owners(Partition::of_topic(copy.name()));
+        let replica = owners.find(|it| *it != self.to)?;
+        let needs_room =
+            mesh.is_disk_short(replica) && !has_copy(replica) && brings_new(&Held::default());
+        needs_room.then_some(replica)
     }
 
     /// What keeps the hand-off from going on.
@@ -240,8 +242,9 @@ impl Transfer {
             piece: read.piece,
         };
         context.send(self.to, message);
-        if self.pieces.has_read_due() && !had_sent_due {
-            self.send_announcement(context, copy, true);
+        let has_sent_due = self.pieces.has_read_due();
+        if has_sent_due && !had_sent_due {
+            self.send_announcement(context, copy, has_sent_due);
         }
     }
 
@@ -316,25 +319,25 @@ impl Transfer {
         let is_waiting = self.unacked.values().next().is_some_and(|unacked| {
             now >= unacked.permit.sent_at().max(self.asked_at) + HANDOFF_ASK_FINISHED_EVERY
         });
-        let lacks_room = now >= self.announced_at + HANDOFF_ANNOUNCE_EVERY
+        let is_disk_full = now >= self.announced_at + HANDOFF_ANNOUNCE_EVERY
             && self.would_fill_disk(context, copy);
-        if lacks_room {
+        if is_disk_full {
             self.send_announcement(context, copy, self.pieces.has_read_due());
         }
 
-        if (is_waiting || lacks_room) && context.mesh.knows_disks() && copy.store().len() > 0 {
+        if (is_waiting || is_disk_full) && context.mesh.knows_disks() && copy.store().len() > 0 {
             self.asked_at = now;
             let queue = copy.name().clone();
             context.send(to, Message::AskFinished { queue });
         }
 
-        if now >= self.progress_at + self.patience {
+        if now >= self.progress_at + self.resend_timeout {
             context.decisions.note_queue(copy.name(), || {
                 let pieces = self.unacked.len();
                 let name = context.mesh.describe(to);
                 format!("repeats {pieces} pieces of the hand-off that {name} has not acked")
             });
-            self.patience = MAX_HANDOFF_REPEAT_AFTER.min(2 * self.patience);
+            self.resend_timeout = MAX_HANDOFF_REPEAT_AFTER.min(2 * self.resend_timeout);
             self.rewind(context);
         }
     }

@@ -151,8 +151,8 @@ impl Worker {
     /// Whether the worker can accept a task with this `load` now. An idle worker accepts a task of
     /// any size.
     pub(super) fn takes(&self, load: Load) -> bool {
-        let shares = !load.is_suspect && !self.is_for_suspects();
-        let has_room = self.tasks.is_empty() || shares && self.bytes + load.bytes <= MAX_BYTES;
+        let may_share = !load.is_suspect && !self.is_for_suspects();
+        let has_room = self.tasks.is_empty() || may_share && self.bytes + load.bytes <= MAX_BYTES;
         has_room && self.has_credit()
     }
 
@@ -236,7 +236,9 @@ impl WorkerPool {
             .workers
             .range((node, ClientId(0))..)
             .map(|(worker_id, _)| *worker_id);
-        worker_ids.take_while(|(of, _)| *of == node).collect()
+        worker_ids
+            .take_while(|(worker_node, _)| *worker_node == node)
+            .collect()
     }
 
     /// Adds a worker. Among workers with equally many tasks, its turn comes last.
@@ -269,7 +271,9 @@ impl WorkerPool {
             change(worker);
             if worker.has_credit() {
                 self.free.insert(rank(*worker_id, worker));
-                self.changed.extend((self.sticky > 0).then_some(*worker_id));
+                if self.sticky > 0 {
+                    self.changed.insert(*worker_id);
+                }
             }
         }
     }
@@ -300,7 +304,9 @@ impl WorkerPool {
 
     /// The least busy worker that can take a task with this load.
     pub(super) fn choose(&self, load: Load) -> Option<WorkerId> {
-        self.free().find(|it| it.1.takes(load)).map(|it| it.0)
+        self.free()
+            .find(|(_, worker)| worker.takes(load))
+            .map(|(id, _)| id)
     }
 
     /// Assigns a task to a worker. `number` is the sequence number of this delivery.
@@ -342,8 +348,9 @@ impl WorkerPool {
         }
 
         for task in tasks.iter().filter_map(|id| store.get(*id)) {
-            let tried = task.tried.as_ref();
-            if let Some(tried) = tried.filter(|_| !task.tried_by().contains(by)) {
+            if let Some(tried) = &task.tried
+                && !task.tried_by().contains(by)
+            {
                 for worker_id in task.tried_by() {
                     if let Some(worker) = self.workers.get_mut(worker_id) {
                         worker.record.note_done_elsewhere(tried.since);

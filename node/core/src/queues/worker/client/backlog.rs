@@ -112,14 +112,18 @@ impl Backlog {
             self.encode(silent, 1);
         }
 
-        let mut recalled = silent.recall(queue).then(Vec::new)?;
+        if !silent.recall(queue) {
+            return None;
+        }
+
+        let mut recalled = Vec::new();
         self.waiting.retain(|Waiting { task, is_plain, .. }| {
-            let goes = *is_plain && tasks.get(&task.id).is_some_and(|it| it.queue == *queue);
-            if goes {
+            let is_recalled = *is_plain && tasks.get(&task.id).is_some_and(|it| it.queue == *queue);
+            if is_recalled {
                 self.waiting_bytes -= task.body.len();
                 recalled.push(task.id);
             }
-            !goes
+            !is_recalled
         });
         self.is_full &= self.unread() > 0;
         Some(recalled)

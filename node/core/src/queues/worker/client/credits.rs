@@ -74,7 +74,7 @@ impl Credits {
     /// this worker.
     pub(super) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: DeliverySeq) {
         let last_seqs = self.last_seqs.entry(queue.clone()).or_default();
-        last_seqs.retain(|(of, _)| *of != owner);
+        last_seqs.retain(|(sender, _)| *sender != owner);
         if last_seqs.len() >= MAX_OWNERS {
             last_seqs.remove(0);
         }
@@ -93,7 +93,7 @@ impl Credits {
             .get(queue)
             .into_iter()
             .flatten()
-            .find(|(of, _)| *of == owner);
+            .find(|(sender, _)| *sender == owner);
         last.map_or(DeliverySeq::ZERO, |(_, seq)| *seq)
     }
 

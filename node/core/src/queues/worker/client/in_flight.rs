@@ -22,7 +22,7 @@ pub(super) struct InFlight {
     pub(super) number: ArrivalSeq,
     /// How many times the worker has been given this task without reporting an outcome yet. A
     /// delivery that this node still holds back from the worker does not count.
-    pub(super) times: u32,
+    pub(super) deliveries: u32,
     /// The redelivery marks with which the worker has got this task, as a bit set. A mark is a
     /// small number that tells the deliveries of a task apart.
     marks: u128,
@@ -31,7 +31,7 @@ pub(super) struct InFlight {
     expired: u128,
     /// When the task's timeout (the queue's setting `time`) last started: at the delivery, or when
     /// the worker made progress.
-    pub(super) at: Time,
+    pub(super) timeout_started_at: Time,
     /// When the task arrived from the queue's owner. If this node holds the task back at first, the
     /// time is reset when the worker gets the task.
     pub(super) given_at: Time,
@@ -57,10 +57,10 @@ impl InFlight {
         Self {
             queue: queue.clone(),
             number,
-            times: 0,
+            deliveries: 0,
             marks: 0,
             expired: 0,
-            at: now,
+            timeout_started_at: now,
             given_at: now,
             is_late: false,
             is_held: false,
@@ -73,10 +73,11 @@ impl InFlight {
     /// When the task times out unless its worker makes progress. `time` is the timeout that its
     /// queue's rule sets.
     pub(super) fn late_at(&self, time: Time) -> Time {
-        self.at
-            + self
-                .reported
-                .map_or(time, |_| time.max(MIN_PROGRESS_TIMEOUT))
+        let timeout = match self.reported {
+            Some(_) => time.max(MIN_PROGRESS_TIMEOUT),
+            None => time,
+        };
+        self.timeout_started_at + timeout
     }
 
     pub(super) fn note_mark(&mut self, mark: u8) {

@@ -37,20 +37,20 @@ pub(super) struct Isolation {
     /// If set, the only queue from which the worker takes tasks. It is the queue of a task that is
     /// suspected of crashing workers and must run alone. It is set once other tasks have waited too
     /// long for that task.
-    only: Option<Bytes>,
+    only_queue: Option<Bytes>,
 }
 
 impl Isolation {
     /// Whether tasks are held back from the worker, or the worker is limited to one queue, so that
     /// a task suspected of crashing workers runs alone. Each tick must then check this worker.
     pub(super) fn is_active(&self) -> bool {
-        !self.held.is_empty() || self.only.is_some()
+        !self.held.is_empty() || self.only_queue.is_some()
     }
 
     /// Whether the worker takes no tasks of `queue` now, because a task of another queue is
     /// suspected of crashing workers and must run alone.
     pub(super) fn excludes(&self, queue: &Bytes) -> bool {
-        self.only.as_ref().is_some_and(|it| it != queue)
+        self.only_queue.as_ref().is_some_and(|it| it != queue)
     }
 
     /// Whether a new task must be held back from the worker. That is so if it or a running task is
@@ -59,10 +59,10 @@ impl Isolation {
         task.standing == Standing::Alone || self.suspect.is_some() || !self.held.is_empty()
     }
 
-    /// Holds a task back from the worker. `had` tells that the same task was already assigned to
-    /// this worker. Any held-back earlier delivery of the task is then dropped.
-    pub(super) fn hold(&mut self, task: Carried, owner: Instance, had: bool) {
-        if had {
+    /// Holds a task back from the worker. `was_assigned` tells that the same task was already
+    /// assigned to this worker. Any held-back earlier delivery of the task is then dropped.
+    pub(super) fn hold(&mut self, task: Carried, owner: Instance, was_assigned: bool) {
+        if was_assigned {
             self.cancel(task.id);
         }
         self.held.push_back((task, owner));
@@ -76,7 +76,11 @@ impl Isolation {
     /// Marks the tasks that are held back from the worker as redelivered, if `is_in_doubt` returns
     /// true for the queue owner that sent them.
     pub(super) fn mark(&mut self, tasks: &mut Tasks, is_in_doubt: impl Fn(Instance) -> bool) {
-        for (task, _) in self.held.iter_mut().filter(|it| is_in_doubt(it.1)) {
+        for (task, _) in self
+            .held
+            .iter_mut()
+            .filter(|(_, owner)| is_in_doubt(*owner))
+        {
             mark_unwritten(tasks, task);
         }
     }
@@ -92,7 +96,7 @@ impl Isolation {
         let now = context.now;
         let is_running = |task: &InFlight, wait: Time| {
             let late_at = task.late_at(context.rule(&task.queue).time);
-            task.times > 0 && now < late_at.min(task.given_at + wait)
+            task.deliveries > 0 && now < late_at.min(task.given_at + wait)
         };
         self.suspect.take_if(|(id, wait)| {
             let suspect = tasks.get(id);
@@ -102,20 +106,24 @@ impl Isolation {
         let (next, _) = self.held.front()?;
         let held_at = tasks.get(&next.id).map_or(now, |it| it.given_at);
         let is_alone = next.standing == Standing::Alone;
-        let own = is_alone.then(|| FIRST_ISOLATION_WAIT * (1 << next.attempt.mark().min(20)));
-        let wait = own.max(self.suspect.map(|it| it.1)).unwrap_or_default();
+        let own_wait = is_alone.then(|| FIRST_ISOLATION_WAIT * (1 << next.attempt.mark().min(20)));
+        let wait = own_wait
+            .max(self.suspect.map(|(_, wait)| wait))
+            .unwrap_or_default();
         let mut others = tasks.iter().filter(|(id, _)| **id != next.id);
         let has_suspect = self.suspect.is_some();
-        if now < held_at + wait && (has_suspect || others.any(|it| is_running(it.1, wait))) {
+        if now < held_at + wait && (has_suspect || others.any(|(_, task)| is_running(task, wait))) {
             return None;
         }
 
-        self.suspect = own.map(|wait| (next.id, wait)).or(self.suspect);
+        if let Some(wait) = own_wait {
+            self.suspect = Some((next.id, wait));
+        }
         if let Some(in_flight) = tasks.get_mut(&next.id) {
             in_flight.is_held = false;
-            in_flight.at = now;
+            in_flight.timeout_started_at = now;
             in_flight.given_at = now;
-            in_flight.times += 1;
+            in_flight.deliveries += 1;
         }
         self.held.pop_front()
     }
@@ -130,36 +138,36 @@ impl Isolation {
         client: ClientId,
         tasks: &mut Tasks,
     ) -> bool {
-        let (cause, only) = self.long_wait(tasks, context.now).unzip();
-        if self.only == only {
+        let (cause, only_queue) = self.long_wait(tasks, context.now).unzip();
+        if self.only_queue == only_queue {
             return false;
         }
-        self.only = only;
-        if self.only.is_some() {
+        self.only_queue = only_queue;
+        if self.only_queue.is_some() {
             self.return_held(context, client, tasks, |id, _| Some(id) != cause);
         }
         true
     }
 
     /// Returns tasks that this node holds back from the worker to their queues' owners, as
-    /// undelivered. `is_meant` selects the tasks by id and queue.
+    /// undelivered. `is_selected` selects the tasks by id and queue.
     pub(super) fn return_held(
         &mut self,
         context: &mut Context,
         client: ClientId,
         tasks: &mut Tasks,
-        is_meant: impl Fn(TaskId, &Bytes) -> bool,
+        is_selected: impl Fn(TaskId, &Bytes) -> bool,
     ) {
         let mut returned: BTreeMap<Bytes, Vec<TaskId>> = BTreeMap::new();
         self.held.retain(|(task, _)| {
             let in_flight = tasks.get_mut(&task.id);
-            let Some(in_flight) = in_flight.filter(|it| is_meant(task.id, &it.queue)) else {
+            let Some(in_flight) = in_flight.filter(|it| is_selected(task.id, &it.queue)) else {
                 return true;
             };
             in_flight.is_held = false;
             // Return the task to its queue's owner, unless the worker is still running an earlier
             // delivery of the task. In that case, the worker will report the outcome.
-            if in_flight.times == 0 {
+            if in_flight.deliveries == 0 {
                 let ids = returned.entry(in_flight.queue.clone()).or_default();
                 ids.push(task.id);
                 tasks.remove(&task.id);
@@ -184,7 +192,7 @@ impl Isolation {
             .and_then(|id| tasks.get(&id));
         let is_long = first.is_some_and(|it| now > it.given_at + MAX_ISOLATION_HOLD);
         let queue = &tasks.get(&cause)?.queue;
-        (is_long || self.only.as_ref() == Some(queue)).then(|| (cause, queue.clone()))
+        (is_long || self.only_queue.as_ref() == Some(queue)).then(|| (cause, queue.clone()))
     }
 
     /// The task for which others are held back, because it is suspected of crashing workers. It is

@@ -77,16 +77,17 @@ impl Progress {
             return queues;
         };
 
-        for (id, task) in tasks.iter_mut().filter(|it| it.1.number >= since) {
+        for (id, task) in tasks.iter_mut().filter(|(_, task)| task.number >= since) {
             let (reported, waiting) = queues.entry(task.queue.clone()).or_default();
-            match task
-                .reported
-                .filter(|_| std::mem::take(&mut task.is_unsent))
+            if let Some(mark) = task.reported
+                && task.is_unsent
             {
-                Some(mark) => reported.push(ReportedTask { id: *id, mark }),
-                None => waiting.push(*id),
+                task.is_unsent = false;
+                reported.push(ReportedTask { id: *id, mark });
+            } else {
+                waiting.push(*id);
             }
-            task.at = now;
+            task.timeout_started_at = now;
         }
 
         queues

@@ -40,7 +40,7 @@ impl Silent {
         &self.recalled
     }
 
-    pub(in crate::queues::worker) fn is_of(&self, queue: &Bytes) -> bool {
+    pub(in crate::queues::worker) fn has_queue(&self, queue: &Bytes) -> bool {
         self.queues.contains(queue)
     }
 
@@ -83,7 +83,9 @@ impl Silent {
     /// fully written, and so done.
     pub(super) fn note_written(&mut self, bytes: usize) -> Vec<TaskId> {
         self.written += bytes as u64;
-        let count = self.unwritten.partition_point(|it| it.0 <= self.written);
+        let count = self
+            .unwritten
+            .partition_point(|(end, _)| *end <= self.written);
         if count > 0 {
             self.recalled.clear();
         }

@@ -73,14 +73,15 @@ impl Commits {
         // task that this owner has asked for gets in, even if another one was faster.
         let must_wait = self.next_deferred().is_some();
         let asked = resent.filter(|it| it.asked_at.is_some());
-        let taken = asked.map_or(received, |it| it.number.max(received));
-        let stays = |task: &Pushed| {
-            task.number > taken
-                && !(task.number <= last && intake.takes_last)
+        let accepted_up_to = asked.map_or(received, |it| it.number.max(received));
+        let is_deferred = |task: &Pushed| {
+            let is_exempt = task.number <= last && intake.takes_last;
+            task.number > accepted_up_to
+                && !is_exempt
                 && (must_wait || intake.defers(&copy.store, next_of(task), task.again))
                 && !is_known(queue, copy, from, task, pushed.acked)
         };
-        if let Some(at) = tasks.iter().position(|it| stays(&it.task)) {
+        if let Some(at) = tasks.iter().position(|it| is_deferred(&it.task)) {
             let first = &tasks[at].task;
             self.origins.entry(from).or_default().deferred = Some(Deferred {
                 number: first.number,
@@ -144,8 +145,13 @@ fn is_known(
     let acked = at.ok().map(|at| acked[at]);
     let pushed = TaskId { origin, number };
     let id = acked.and_then(AckedTask::own_id).unwrap_or(pushed);
-    let key = holds_published_messages(queue).then(|| key_in(&task.body));
-    let key = (key.flatten()).or(acked.filter(|_| id == pushed).map(|it| it.key));
+    let body_key = if holds_published_messages(queue) {
+        key_in(&task.body)
+    } else {
+        None
+    };
+    let push_key = acked.filter(|_| id == pushed).map(|it| it.key);
+    let key = body_key.or(push_key);
     copy.store.contains(id)
         || copy.finished.contains(id)
         || key.is_some_and(|it| copy.has_message(it))
