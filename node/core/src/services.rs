@@ -175,7 +175,7 @@ impl Services {
             self.node_gone_at = Some(now);
             self.report_interruption(*node);
             for message in self.context.links.forget(*node, now) {
-                self.take_back(message);
+                self.reroute_unsent(message);
             }
         }
 
@@ -189,7 +189,7 @@ impl Services {
     }
 
     /// Reroutes a request that still waited for the link to a node that has gone.
-    fn take_back(&mut self, message: Message) {
+    fn reroute_unsent(&mut self, message: Message) {
         let (message, _) = message.split_caller();
         match message {
             Message::Ask {
@@ -217,7 +217,10 @@ impl Services {
                 let message = Message::passed_on(id, patience, margin, service, body);
                 self.context.send(self.context.me, message);
             }
-            Message::Direct(it) => self.asks.take_back(&mut self.context, it.id, &it.body),
+            Message::Direct(direct) => {
+                self.asks
+                    .take_back(&mut self.context, direct.id, &direct.body)
+            }
             _ => {}
         }
     }
@@ -427,13 +430,17 @@ impl Services {
     /// requests. [`Output::Client`] signals when reading may resume. A client that is a worker,
     /// here or at another node, is always read, because requesters wait for its replies.
     pub fn may_read(&self, client: ClientId) -> bool {
-        let most = self.context.limits.client_in_flight;
-        let asks = self.context.clients.get(&client);
-        let has_room = asks.is_some_and(|it| it.in_flight < most || it.siblings.last().is_some());
-        let fits = asks
-            .filter(|it| it.is_patient())
-            .is_none_or(|it| self.asks.takes_patient(&self.context, it.asks()));
-        has_room && fits || self.workers.contains(client)
+        if self.workers.contains(client) {
+            return true;
+        }
+        let Some(state) = self.context.clients.get(&client) else {
+            return false;
+        };
+
+        let is_remote_worker = state.siblings.last().is_some();
+        let has_room = state.in_flight < self.context.limits.client_in_flight || is_remote_worker;
+        let fits = !state.is_patient() || self.asks.takes_patient(&self.context, state.asks());
+        has_room && fits
     }
 
     /// Whether a client has no open request, and no request whose reply is still needed.

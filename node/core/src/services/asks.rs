@@ -50,6 +50,13 @@ use crate::wire::services::{Code, Margin, RequestId};
 /// that, the deadlines of finished requests are removed.
 const SPARE_DEADLINES: usize = 1000;
 
+/// Whether a request fits into the quota of open requests that a restricted client has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Quota {
+    Within,
+    Exceeded,
+}
+
 /// The reply of a worker, or an error.
 type Outcome = Result<Bytes, (Code, String)>;
 
@@ -71,7 +78,7 @@ pub(super) struct Ask {
     retry_body: Option<Bytes>,
     patient: Option<Patient>,
     /// The request to send instead if the service has no worker.
-    otherwise: Option<Box<Request>>,
+    fallback: Option<Box<Request>>,
     /// The node that picks this attempt's worker, usually the service's owner. `None` until sent.
     owner: Option<Instance>,
     /// When the request's current attempt was sent.
@@ -86,10 +93,10 @@ pub(super) struct Ask {
     /// If this is one worker's part of a request to all workers: the number of the whole request.
     survey: Option<RequestSeq>,
     /// Whether the requester is a socket behind a proxy, and has too many open requests.
-    is_over: bool,
+    exceeds_proxy_limit: bool,
     /// Whether the requester has chosen a shorter deadline than the service has. A timeout then
     /// says nothing about the workers.
-    is_hasty: bool,
+    has_short_deadline: bool,
 }
 
 /// All requests of this node's clients.
@@ -174,7 +181,7 @@ impl Asks {
             return;
         };
         if ask.patient.is_some() && matches!(code, Code::NoWorker | Code::Busy) {
-            return self.add_pending(context, number, false);
+            return self.add_pending(context, number, Quota::Within);
         }
         if ask.survey.is_some() {
             return self.end(context, number, Err((code, text)));
@@ -209,9 +216,9 @@ impl Asks {
         number: RequestSeq,
         sent: Time,
     ) {
-        let most = context.rule(service).breaker;
+        let threshold = context.rule(service).breaker;
         self.breakers
-            .failed(service, number, sent, most, context.now);
+            .failed(service, number, sent, threshold, context.now);
     }
 
     /// Ends a request with a reply or an error. Later outcomes of the request are ignored.
@@ -221,15 +228,15 @@ impl Asks {
         };
         let code = outcome.as_ref().err().map(|(code, _)| *code);
         if code == Some(Code::NoWorker)
-            && let Some(otherwise) = ask.otherwise.take()
+            && let Some(fallback) = ask.fallback.take()
         {
-            return self.ask(context, ask.client, *otherwise);
+            return self.ask(context, ask.client, *fallback);
         }
 
         match code {
-            Some(Code::Timeout) if ask.is_hasty => {
-                self.by_service.count_hasty(&ask.service, context.now)
-            }
+            Some(Code::Timeout) if ask.has_short_deadline => self
+                .by_service
+                .count_short_timeout(&ask.service, context.now),
             _ => self.by_service.count(&ask.service, code, context.now),
         }
 
@@ -344,7 +351,8 @@ impl Asks {
     fn drop_old_deadlines(&mut self) {
         if self.deadlines.len() > 2 * self.open.len() + SPARE_DEADLINES {
             let open = &self.open;
-            self.deadlines.retain(|it| open.contains_key(&it.0.1));
+            self.deadlines
+                .retain(|Reverse((_, number))| open.contains_key(number));
         }
         while let Some(Reverse((_, number))) = self.deadlines.peek()
             && !self.open.contains_key(number)

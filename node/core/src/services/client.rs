@@ -24,7 +24,7 @@ pub(super) struct Client {
     /// When a requester that gets no errors made its last request, if that has failed.
     pub(super) unanswered_since: Option<Time>,
     /// If the client is a proxy: the open requests of each socket behind it.
-    behind: HashMap<Address, Behind>,
+    proxied: HashMap<Address, ProxiedSocket>,
     /// How long the client waits for the reply to its next request, if it has said so.
     pub(super) timeout: Option<Time>,
     /// Whether the client is a worker that gets the deadline with each request.
@@ -54,7 +54,7 @@ pub(super) struct Client {
 
 /// The open requests of a socket behind a proxy.
 #[derive(Debug, Default)]
-struct Behind {
+struct ProxiedSocket {
     in_flight: usize,
     /// The number of its last request, unless that was a get.
     last: Option<RequestSeq>,
@@ -82,9 +82,9 @@ impl Client {
         let in_flight = if address.is_empty() {
             &mut self.in_flight
         } else {
-            let behind = self.behind.entry(address.clone()).or_default();
-            behind.last = number;
-            &mut behind.in_flight
+            let proxied = self.proxied.entry(address.clone()).or_default();
+            proxied.last = number;
+            &mut proxied.in_flight
         };
         *in_flight += 1;
         *in_flight
@@ -95,16 +95,16 @@ impl Client {
     pub(super) fn end(&mut self, address: &Address) {
         if address.is_empty() {
             self.in_flight -= 1;
-        } else if let Some(behind) = self.behind.get_mut(address) {
-            behind.in_flight -= 1;
-            if behind.in_flight == 0 {
-                self.behind.remove(address);
+        } else if let Some(proxied) = self.proxied.get_mut(address) {
+            proxied.in_flight -= 1;
+            if proxied.in_flight == 0 {
+                self.proxied.remove(address);
             }
         }
     }
 
     pub(super) fn last_request_of(&self, address: &Address) -> Option<RequestSeq> {
-        self.behind.get(address).and_then(|it| it.last)
+        self.proxied.get(address).and_then(|it| it.last)
     }
 
     pub(super) fn is_router(&self) -> bool {
@@ -125,7 +125,7 @@ impl Client {
 
     /// Whether the client waits for a reply.
     pub(super) fn asks(&self) -> bool {
-        self.in_flight > 0 || !self.behind.is_empty()
+        self.in_flight > 0 || !self.proxied.is_empty()
     }
 
     /// Whether a message is the empty probe that a socket with `ZMQ_PROBE_ROUTER` sends when it

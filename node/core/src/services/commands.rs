@@ -40,7 +40,7 @@ impl Services {
         } else if !state.is_some_and(|it| it.is_probe(chunk, span)) {
             match verbs::parse(chunk, span, sender) {
                 Ok(verb) => self.handle_verb(client, rule.as_deref(), verb),
-                Err(wrong) => context.refuse(client, &wrong),
+                Err(refusal) => context.refuse(client, &refusal),
             }
         }
 
@@ -125,10 +125,10 @@ impl Services {
             .clients
             .get(&client)
             .and_then(|it| it.request(head, span));
-        let verb = request.map_or_else(
-            || verbs::parse(head, span, sender),
-            |it| Ok(Verb::Request(it)),
-        );
+        let verb = match request {
+            Some(request) => Ok(Verb::Request(request)),
+            None => verbs::parse(head, span, sender),
+        };
         let reply = match verb {
             Ok(Verb::Majordomo(format, command)) => {
                 let command = command.lost(lost);
@@ -143,7 +143,7 @@ impl Services {
                 Reply::PLAIN
             }
             Ok(Verb::Request(request) | Verb::RequestAll(request)) => request.reply,
-            Err(wrong) => wrong.reply,
+            Err(refusal) => refusal.reply,
             Ok(Verb::Get(get)) => get.reply,
             Ok(Verb::Read(read)) => read.reply,
             Ok(Verb::Storage(query)) => query.reply,

@@ -23,7 +23,7 @@ use crate::wire::services::{Code, Direct, Message, Relayed, RequestId, Waiting};
 
 /// How many recent events of requests (`Step`s) a node remembers, so that a request can be traced
 /// by its id.
-const REMEMBERED: usize = 16_384;
+const MAX_TRACED_STEPS: usize = 16_384;
 
 /// The limits of request/reply at a node. [`ServiceRule`] has the limits of each service.
 #[derive(Clone, Copy, Debug)]
@@ -252,7 +252,7 @@ impl Context {
 
     /// Records a step of a request, so that an operator can trace the request by its id.
     pub(super) fn note(&mut self, id: RequestId, step: Step) {
-        if self.steps.len() >= REMEMBERED {
+        if self.steps.len() >= MAX_TRACED_STEPS {
             self.steps.pop_front();
         }
         self.steps.push_back((self.now, id, step));

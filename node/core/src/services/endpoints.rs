@@ -15,7 +15,7 @@ use crate::workers::ReplyQueue;
 
 /// The most frames in the routing envelope of a request at an endpoint. Each frame may have
 /// [`MAX_ADDRESS_BYTES`], which is ZeroMQ's limit for an address.
-const MOST_ADDRESSES: usize = 16;
+const MAX_ADDRESSES: usize = 16;
 const MAX_ADDRESS_BYTES: usize = 255;
 
 /// The settings of a requester's endpoint: the service to call, and whether the requester gets
@@ -178,7 +178,7 @@ impl Client {
         let range = span.range();
         let mut envelope = Vec::new();
         let mut start = range.start;
-        for (_, frame) in frames(chunk, range.clone()).take(MOST_ADDRESSES) {
+        for (_, frame) in frames(chunk, range.clone()).take(MAX_ADDRESSES) {
             if frame.len() > MAX_ADDRESS_BYTES || frame.end == range.end {
                 break;
             }
@@ -202,7 +202,7 @@ impl Client {
             service: service.clone(),
             body: chunk.slice(start..range.end),
             deadline: None,
-            otherwise: None,
+            fallback: None,
         })
     }
 }

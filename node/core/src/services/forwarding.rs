@@ -108,7 +108,9 @@ impl Services {
         // Return time zero for a request that the worker no longer has, so that it counts as
         // expired. Return `None` for a time far in the future, which is how "no deadline" is
         // stored.
-        Some(until.unwrap_or_default()).filter(|it| *it <= self.context.now + 2 * MAX_DEADLINE)
+        let until = until.unwrap_or_default();
+        let has_deadline = until <= self.context.now + 2 * MAX_DEADLINE;
+        has_deadline.then_some(until)
     }
 
     pub(crate) fn handle_hub_reply(
@@ -185,7 +187,8 @@ impl Services {
     }
 
     fn parse_get(&self, client: ClientId, chunk: &Bytes, span: &Span) -> Option<Get> {
-        frames(chunk, span.range()).find(|it| chunk[it.1.clone()].starts_with(b"$zmesh.get"))?;
+        frames(chunk, span.range())
+            .find(|(_, frame)| chunk[frame.clone()].starts_with(b"$zmesh.get"))?;
         match verbs::parse(chunk, span, self.context.clients.get(&client)?.sender) {
             Ok(Verb::Get(get)) => Some(get),
             _ => None,

@@ -160,17 +160,18 @@ impl Majordomo {
                     // Send a partial reply to the requester without freeing the worker's credit,
                     // because the worker stays busy until its final reply.
                     (Some(id), false) => {
-                        workers.send(context, client, id, answer, false);
+                        workers.send(context, client, id, answer, last);
                     }
                     (None, _) => {}
                 }
 
-                let stays = if is_ready {
+                let may_stay = if is_ready {
                     !workers.is_retiring || workers.in_flight_of(client) > 0
                 } else {
                     !context.mesh.live().is_empty()
                 };
-                if !(is_dismissed || id.is_some() && stays) {
+                let keeps_worker = id.is_some() && may_stay;
+                if !is_dismissed && !keeps_worker {
                     self.dismiss(context, workers, client, format);
                 }
             }
@@ -183,8 +184,8 @@ impl Majordomo {
                     && !workers.contains(client) =>
             {
                 let due = context.now + format.interval();
-                if let Some(it) = context.clients.get_mut(&client) {
-                    it.majordomo = Some(ReadyWorker {
+                if let Some(state) = context.clients.get_mut(&client) {
+                    state.majordomo = Some(ReadyWorker {
                         format,
                         received_at: context.now,
                         sent_at: context.now,
@@ -196,9 +197,13 @@ impl Majordomo {
             }
             // Relay the worker's heartbeat to the other nodes that its socket is connected to. Only
             // one node receives each heartbeat, so the others might time the worker out.
-            WorkerCommand::Heartbeat
-                if context.notify_siblings(client, |worker| Relayed::Heartbeat { worker })
-                    || is_ready => {}
+            WorkerCommand::Heartbeat => {
+                let has_siblings =
+                    context.notify_siblings(client, |worker| Relayed::Heartbeat { worker });
+                if !has_siblings && !is_ready {
+                    self.dismiss(context, workers, client, format);
+                }
+            }
             WorkerCommand::Disconnect => self.retire(context, workers, client),
             _ => self.dismiss(context, workers, client, format),
         }
@@ -218,9 +223,9 @@ impl Majordomo {
     }
 
     fn retire(&mut self, context: &mut Context, workers: &mut Workers, client: ClientId) {
-        if let Some(it) = context.clients.get_mut(&client) {
-            it.is_dismissed = true;
-            self.forget(client, it.majordomo.take());
+        if let Some(state) = context.clients.get_mut(&client) {
+            state.is_dismissed = true;
+            self.forget(client, state.majordomo.take());
         }
         workers.lose(context, client);
     }

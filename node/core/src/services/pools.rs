@@ -45,15 +45,15 @@ struct Pool {
     workers: WorkerPool,
     queue: VecDeque<Queued>,
     /// When the service's last worker was removed.
-    deserted: Option<Time>,
+    workerless_since: Option<Time>,
     granted: Granted,
 }
 
 impl Pool {
     /// Whether the service lost its last worker less than `REGISTRATION_GRACE` ago. That worker may
     /// still return, or may have registered at a new owner that this node does not know yet.
-    fn may_be_back(&self, now: Time) -> bool {
-        self.deserted
+    fn expects_worker(&self, now: Time) -> bool {
+        self.workerless_since
             .is_some_and(|since| now < since + REGISTRATION_GRACE)
     }
 
@@ -136,18 +136,18 @@ impl Pools {
         self.in_use().count()
     }
 
-    /// The statistics of up to `most` services that this node owns, sorted by name.
-    pub(super) fn list(&self, most: usize) -> Vec<ServiceStats> {
+    /// The statistics of up to `max` services that this node owns, sorted by name.
+    pub(super) fn list(&self, max: usize) -> Vec<ServiceStats> {
         let all: BTreeMap<&Bytes, &Pool> = self.in_use().collect();
-        let first = all.into_iter().take(most);
+        let first = all.into_iter().take(max);
         first.map(|(name, pool)| pool.describe(name)).collect()
     }
 
     /// The services with the most requests in flight.
-    pub(super) fn busiest(&self, most: usize) -> Vec<ServiceStats> {
+    pub(super) fn busiest(&self, max: usize) -> Vec<ServiceStats> {
         let mut all: Vec<(&Bytes, &Pool)> = self.in_use().collect();
         all.sort_unstable_by_key(|(name, pool)| (Reverse(pool.in_flight()), *name));
-        let first = all.into_iter().take(most);
+        let first = all.into_iter().take(max);
         first.map(|(name, pool)| pool.describe(name)).collect()
     }
 
@@ -192,15 +192,16 @@ impl Pools {
         let Some(pool) = pool else {
             return self.wait_for_worker(context, service, request);
         };
-        let most = context.rule(&service).in_flight;
-        if pool.in_flight() >= most as usize {
-            let text = format!("{most} requests of this service are in flight: ask later");
+        let max = context.rule(&service).in_flight;
+        if pool.in_flight() >= max as usize {
+            let text = format!("{max} requests of this service are in flight: ask later");
             return context.fail(id, Code::Busy, text);
         }
 
-        let takes = |node| !context.is_full(node);
-        let picked = pool.workers.pick(Instance(id.requester), takes);
-        match picked.filter(|_| !passed_on && pool.queue.is_empty()) {
+        let has_link_room = |node| !context.is_full(node);
+        let picked = pool.workers.pick(Instance(id.requester), has_link_room);
+        let allows_shortcuts = !passed_on && pool.queue.is_empty();
+        match picked.filter(|_| allows_shortcuts) {
             Some(worker) if owner == context.me && !patience.is_endless() => {
                 pool.grant(context, &service, Instance(id.requester), worker);
             }
@@ -244,7 +245,7 @@ impl Pools {
         let is_owner = context.cached_owner_of(&service) == context.me;
         if is_owner
             && !Self::may_miss_registrations(context)
-            && known.is_none_or(|it| it.workers.is_empty() && !it.may_be_back(now))
+            && known.is_none_or(|it| it.workers.is_empty() && !it.expects_worker(now))
         {
             return fail_without_worker(context, request.id, &service);
         }
@@ -261,7 +262,7 @@ impl Pools {
 
         let pool = self.pools.entry(service).or_default();
         if !is_owner && pool.workers.is_empty() {
-            pool.deserted.get_or_insert(now);
+            pool.workerless_since.get_or_insert(now);
         }
         pool.queue.push_back(request);
     }
@@ -325,7 +326,7 @@ impl Pools {
         node: Instance,
         registrations: Vec<Registration>,
     ) {
-        self.keep_nodes(context, |of| of != node);
+        self.keep_nodes(context, |other| other != node);
         for registration in registrations {
             self.register(context, node, registration);
         }
@@ -360,12 +361,12 @@ impl Pools {
         {
             pool.granted.revoke(context, &service);
             if pool.workers.is_empty() {
-                pool.deserted = Some(context.now);
+                pool.workerless_since = Some(context.now);
                 self.next_tick.get_or_insert(context.now + OWNER_TICK);
             }
         }
 
-        self.tidy(context, &service);
+        self.expire_waiting(context, &service);
     }
 
     /// Records that a worker can take `count` more requests, and assigns waiting requests.
@@ -439,26 +440,33 @@ impl Pools {
         services.sort_unstable();
         for service in services {
             self.recall(context, &service);
-            self.tidy(context, &service);
+            self.expire_waiting(context, &service);
         }
         self.pass_on_questions(context);
         self.answer_questions(context);
-        let needs_tick = |it: &Pool| it.deserted.is_some() || it.workers.is_overbooked();
+        let needs_tick = |it: &Pool| it.workerless_since.is_some() || it.workers.is_overbooked();
         let waits = self.pools.values().any(needs_tick) || self.waiting() > 0;
         self.next_tick = waits.then(|| context.now + OWNER_TICK);
     }
 
-    fn tidy(&mut self, context: &mut Context, service: &Bytes) {
+    fn expire_waiting(&mut self, context: &mut Context, service: &Bytes) {
         let now = context.now;
         let owner = context.owner_of(service);
-        let grace = Self::may_miss_registrations(context);
+        let may_register = Self::may_miss_registrations(context);
         while let Some(pool) = self.pools.get_mut(service)
             && let Some(first) = pool.queue.front()
-            && (first.until <= now
-                || pool.workers.is_empty()
-                    && (!grace && !pool.may_be_back(now) || first.until <= now + NO_WORKER_MARGIN))
-            && let Some(request) = pool.queue.pop_front()
         {
+            let is_expired = first.until <= now;
+            let is_worker_expected = may_register || pool.expects_worker(now);
+            let can_wait = is_worker_expected && first.until > now + NO_WORKER_MARGIN;
+            if !is_expired && (!pool.workers.is_empty() || can_wait) {
+                break;
+            }
+
+            let request = pool
+                .queue
+                .pop_front()
+                .expect("the queue has a first request");
             self.release(&request);
             if owner != context.me && request.until > now + NO_WORKER_MARGIN {
                 pass_on(context, owner, service, request);
@@ -468,9 +476,9 @@ impl Pools {
         }
 
         if let Some(pool) = self.pools.get_mut(service)
-            && !pool.may_be_back(now)
+            && !pool.expects_worker(now)
         {
-            pool.deserted = None;
+            pool.workerless_since = None;
             if pool.is_empty() {
                 self.pools.remove(service);
             }
@@ -493,7 +501,7 @@ fn pass_on(context: &mut Context, owner: Instance, service: &Bytes, request: Que
 
 fn fail_without_worker(context: &mut Context, id: RequestId, service: &[u8]) {
     let hint = match &context.forwarding {
-        Some(it) if it.misses_hub(service) => "the uplink of this edge is down",
+        Some(forwarding) if forwarding.misses_hub(service) => "the uplink of this edge is down",
         _ => "workers register with [$zmesh.serve, service, credit]",
     };
     let text = format!(

@@ -80,16 +80,16 @@ impl Context {
         rule: &ClientRule,
         mut request: Request,
     ) -> Option<Request> {
-        let may = |request: &Request| rule.allows(Right::Request, &request.service);
-        let otherwise = request.otherwise.take().filter(|it| may(it));
-        if may(&request) {
-            request.otherwise = otherwise;
+        let is_allowed = |request: &Request| rule.allows(Right::Request, &request.service);
+        let fallback = request.fallback.take().filter(|it| is_allowed(it));
+        if is_allowed(&request) {
+            request.fallback = fallback;
             return Some(request);
         }
-        if otherwise.is_none() {
+        if fallback.is_none() {
             self.deny(client, &request.reply, Right::Request, &request.service);
         }
-        otherwise.map(|it| *it)
+        fallback.map(|it| *it)
     }
 
     pub(super) fn deny(&mut self, client: ClientId, reply: &Reply, right: Right, service: &Bytes) {

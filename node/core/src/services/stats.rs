@@ -100,12 +100,12 @@ impl Services {
         let on_links: usize = peers.iter().map(|it| context.links.bytes(*it)).sum();
         let requests = self.pools.bytes + self.asks.stored_bytes() + on_links;
         let buffers = REQUEST_BUFFERS + peers.len();
-        let most_requests = context.limits.bytes.saturating_mul(buffers);
+        let max_request_bytes = context.limits.bytes.saturating_mul(buffers);
         let replies = unread + self.gets.collected_bytes();
         [
             Usage::new("pages", self.reads.page_bytes(), budgets.page_bytes()),
             Usage::new("replies", replies, budgets.reply_bytes()),
-            Usage::new("requests", requests, most_requests),
+            Usage::new("requests", requests, max_request_bytes),
         ]
     }
 
@@ -116,8 +116,14 @@ impl Services {
 
     /// How many of this node's clients wait for the next messages of a topic.
     pub fn followers_of(&self, topic: &[u8]) -> usize {
-        let reads = self.reads.followed().filter(|it| it.1 == topic);
-        reads.map(|it| it.0).collect::<BTreeSet<_>>().len()
+        let reads = self
+            .reads
+            .followed()
+            .filter(|(_, followed)| *followed == topic);
+        reads
+            .map(|(client, _)| client)
+            .collect::<BTreeSet<_>>()
+            .len()
     }
 
     /// The topics for whose next messages a client waits.
@@ -125,20 +131,20 @@ impl Services {
         self.reads.topics_of(client).map(|it| &it[..])
     }
 
-    /// The statistics of up to `most` services that this node owns, sorted by name.
-    pub fn list(&self, most: usize) -> Vec<ServiceStats> {
-        self.pools.list(most)
+    /// The statistics of up to `max` services that this node owns, sorted by name.
+    pub fn list(&self, max: usize) -> Vec<ServiceStats> {
+        self.pools.list(max)
     }
 
-    /// Of the services that this node owns, the `most` with the most requests in flight.
-    pub fn busiest(&self, most: usize) -> Vec<ServiceStats> {
-        self.pools.busiest(most)
+    /// Of the services that this node owns, the `max` with the most requests in flight.
+    pub fn busiest(&self, max: usize) -> Vec<ServiceStats> {
+        self.pools.busiest(max)
     }
 
     /// Statistics of the requests that this node's clients have sent, by service. Lists only the
-    /// `most` services with the most requests.
-    pub fn asked(&self, most: usize, now: Time) -> Vec<AskedStats> {
-        self.asks.by_service.list(most, now)
+    /// `max` services with the most requests.
+    pub fn asked(&self, max: usize, now: Time) -> Vec<AskedStats> {
+        self.asks.by_service.list(max, now)
     }
 
     /// The services for which the requests of this node's clients are failing, sorted by name.
@@ -207,7 +213,7 @@ impl Services {
     /// The trace of a request: the events that this node still remembers of it and of its retries,
     /// oldest first.
     pub fn steps_of(&self, id: RequestId) -> Vec<TracedStep> {
-        let same = |other: &RequestId| (other.requester, other.number) == (id.requester, id.number);
+        let same = |other: &RequestId| other.requester == id.requester && other.number == id.number;
         self.context
             .steps
             .iter()

@@ -28,7 +28,7 @@ pub(super) struct Request {
     /// A second way to parse the same message, as a request to another service. A message through a
     /// proxy can be ambiguous, because its sender's socket type is unknown. This alternative is
     /// tried if `service` has no worker.
-    pub(super) otherwise: Option<Box<Request>>,
+    pub(super) fallback: Option<Box<Request>>,
 }
 
 /// A parsed message of a requester, a worker of a service, or a reader of last values.
@@ -141,9 +141,11 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
         return read(is_numbered);
     }
 
-    match (read(false), read(true)) {
-        (Ok(Verb::Request(request)), Ok(Verb::Request(otherwise))) => Ok(Verb::Request(Request {
-            otherwise: Some(Box::new(otherwise)),
+    let plain = read(false);
+    let numbered = read(true);
+    match (plain, numbered) {
+        (Ok(Verb::Request(request)), Ok(Verb::Request(fallback))) => Ok(Verb::Request(Request {
+            fallback: Some(Box::new(fallback)),
             ..request
         })),
         (Err(_), numbered) | (_, numbered @ Ok(Verb::Get(_) | Verb::Read(_))) => numbered,
@@ -164,7 +166,7 @@ fn read(
     let reply = take_envelope(&mut message, address, is_numbered);
     let header = Header::read(message.first());
     let is_worker = header.as_ref().is_some_and(|it| it.side == Side::Worker);
-    if sender == Sender::Proxy && (is_worker || is_of_workers(message.first())) {
+    if sender == Sender::Proxy && (is_worker || is_worker_command(message.first())) {
         let text = NO_PROXY.into();
         return Err(Refusal { reply, text });
     }
@@ -178,7 +180,7 @@ fn read(
 }
 
 /// Whether only workers send messages with this first frame.
-fn is_of_workers(first: &[u8]) -> bool {
+fn is_worker_command(first: &[u8]) -> bool {
     matches!(
         first,
         b"$zmesh.serve" | b"$zmesh.unserve" | b"$zmesh.fail-request" | b"$zmesh.expired"
@@ -204,8 +206,8 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Refu
     let is_error = first == "$zmesh.error";
     // Treat a message that begins with a request id as a reply, even if its sender is not a
     // registered worker. A worker that has just reconnected can reply before it registers again.
-    let answers = !is_command && (sender == Sender::Worker || id::is_like(&first));
-    if !reply.delimiter && (is_error || answers) {
+    let is_reply = !is_command && (sender == Sender::Worker || id::is_like(&first));
+    if !reply.delimiter && (is_error || is_reply) {
         let body = message.from(1);
         return Ok(Verb::Answer { id: first, body });
     }
@@ -225,14 +227,14 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Refu
     }
 
     match &first[..] {
-        b"$zmesh.timeout" | b"$zmesh.withdraw" | b"$zmesh.expired" => giving_up(message, reply),
+        b"$zmesh.timeout" | b"$zmesh.withdraw" | b"$zmesh.expired" => parse_give_up(message, reply),
         b"$zmesh.storage" => StorageQuery::parse(message, reply).map(Verb::Storage),
         _ => command(message, reply),
     }
 }
 
 /// Parses the commands for requests that nobody waits for.
-fn giving_up(message: &Parts<'_>, reply: Reply) -> Result<Verb, Refusal> {
+fn parse_give_up(message: &Parts<'_>, reply: Reply) -> Result<Verb, Refusal> {
     // One socket behind a proxy must not set the timeout of the others.
     let is_direct = reply.address.is_empty();
     let milliseconds = |text: &[u8]| str::from_utf8(text).ok()?.parse().ok();
@@ -360,7 +362,7 @@ pub(crate) fn request(reply: Reply, service: Bytes, body: Bytes) -> Result<Verb,
             service,
             body,
             deadline: None,
-            otherwise: None,
+            fallback: None,
         })),
     }
 }

@@ -6,9 +6,9 @@ use foldhash::fast::FixedState;
 
 use crate::wire::services::{Margin, RequestId};
 
-/// As many as a service can have in flight by default. A request that is forgotten here can still
-/// run until its timeout.
-const REMEMBERED: usize = 10_000;
+/// How many withdrawn requests a node remembers: as many as a service can have in flight by
+/// default. A request that is forgotten here can still run until its timeout.
+const MAX_WITHDRAWN: usize = 10_000;
 
 /// A search in the queues would take too long when thousands of callers give up at once. So each
 /// request is looked up here when its turn comes.
@@ -26,14 +26,14 @@ impl Withdrawn {
             return;
         }
         self.order.push_back(id);
-        if self.order.len() > REMEMBERED
+        if self.order.len() > MAX_WITHDRAWN
             && let Some(oldest) = self.order.pop_front()
         {
             self.ids.remove(&oldest);
         }
     }
 
-    /// The current margin of a request that has arrived with this one.
+    /// The current margin of request `id`, which has arrived with `margin`.
     pub(super) fn margin_of(&self, id: RequestId, margin: Margin) -> Margin {
         if self.ids.contains(&id.of_all_attempts()) {
             Margin::ALL

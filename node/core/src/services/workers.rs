@@ -222,7 +222,7 @@ impl Workers {
     /// Whether requests are queued at this node until the worker `client` has free credit.
     pub(super) fn has_queued(&self, client: ClientId) -> bool {
         let worker = self.workers.get(&client);
-        worker.is_some_and(|it| it.services.values().any(|it| !it.queue.is_empty()))
+        worker.is_some_and(|worker| worker.services.values().any(|it| !it.queue.is_empty()))
     }
 
     /// The worker of this node that has received request `id` and not answered it yet.
@@ -289,11 +289,12 @@ impl Workers {
     /// Deregisters a worker from a service, here and at the other nodes that its socket is
     /// connected to. The worker may still answer the requests that it has.
     pub(super) fn unserve(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
-        let is_known = context.notify_siblings(client, |worker| Relayed::Unserve {
+        let has_siblings = context.notify_siblings(client, |worker| Relayed::Unserve {
             worker,
             service: Bytes::copy_from_slice(service),
         });
-        if !self.stop_serving(context, client, service) && !is_known && !self.leaving.has_begun() {
+        let was_registered = self.stop_serving(context, client, service);
+        if !was_registered && !has_siblings && !self.leaving.has_begun() {
             context.refuse(client, &Refusal::plain("it does not serve this".into()));
         }
     }
@@ -314,7 +315,7 @@ impl Workers {
         self.pools.remove(service, client);
         self.free
             .remove(&Served::new(served.owner, service.clone(), client));
-        give_up(context, client, service, served);
+        deregister(context, client, service, served);
         self.forget_idle(client);
         true
     }
@@ -351,9 +352,9 @@ impl Workers {
     fn accept(&mut self, context: &mut Context, work: Work) {
         let worker = work.worker;
         let service = work.service;
-        let is_open = !self.is_retiring;
-        match self.service(worker, &service).filter(|_| is_open) {
-            Some(served) => {
+        let is_retiring = self.is_retiring;
+        match self.service(worker, &service) {
+            Some(served) if !is_retiring => {
                 served.queue.push_back(work.request);
                 if served.in_flight < served.credit {
                     self.hand_over(context, worker, &service)
@@ -363,7 +364,7 @@ impl Workers {
             }
             // Return the request to the owner, because the worker has gone or this node is about to
             // stop. The worker's deregistration arrives first, so the owner picks another worker.
-            None => work.request.send_back(context, work.owner, &service),
+            _ => work.request.send_back(context, work.owner, &service),
         }
     }
 
@@ -492,7 +493,7 @@ impl Workers {
         self.free.retain(|it| it.worker != client);
         for (service, served) in worker.services {
             self.pools.remove(&service, client);
-            give_up(context, client, &service, served);
+            deregister(context, client, &service, served);
         }
         let lost: BTreeSet<RequestId> = worker.in_flight.into_keys().collect();
         for id in lost {
@@ -503,7 +504,7 @@ impl Workers {
 
 /// Deregisters a worker at the service's owner, and returns the requests that were queued for the
 /// worker, so that the owner reassigns them. Requests addressed to all workers fail instead.
-fn give_up(context: &mut Context, client: ClientId, service: &Bytes, served: Service) {
+fn deregister(context: &mut Context, client: ClientId, service: &Bytes, served: Service) {
     context.send(served.owner, deregistration(client, service));
     for queued in served.queue {
         if queued.is_pinned {

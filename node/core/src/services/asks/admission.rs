@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::breaker::Verdict;
 use super::patient::Patient;
-use super::{Ask, Asks};
+use super::{Ask, Asks, Quota};
 use crate::command::Refusal;
 use crate::invariants::invariant;
 use crate::memory::compact;
@@ -33,18 +33,21 @@ impl Asks {
 
         let body = request.body.clone();
         let may_retry = rule.idempotent;
-        let (number, is_greedy) = self.add(context, client, request, may_retry);
+        let (number, quota) = self.add(context, client, request, may_retry);
         let ask = &self.open[&number];
         if ask.patient.is_some() && !self.is_withdrawn {
             // A client without deadlines cannot receive errors, so never refuse its request. Let it
             // wait here if the client exceeds its quota, or if earlier requests already wait.
-            if is_greedy || self.pending.has(&ask.service) {
-                self.add_pending(context, number, is_greedy)
+            if quota == Quota::Exceeded || self.pending.has(&ask.service) {
+                self.add_pending(context, number, quota)
             } else {
                 self.send_patient(context, number, body)
             }
-        } else if self.admit(context, number, is_greedy, true) {
-            self.send(number, body);
+        } else {
+            let checks_breaker = true;
+            if self.admit(context, number, quota, checks_breaker) {
+                self.send(number, body);
+            }
         }
     }
 
@@ -56,9 +59,11 @@ impl Asks {
         request: Request,
     ) {
         let body = request.body.clone();
-        let (number, is_greedy) = self.add(context, client, request, false);
+        let may_retry = false;
+        let (number, quota) = self.add(context, client, request, may_retry);
         // Skip the service's circuit breaker: even while it is open, some workers may be healthy.
-        if self.admit(context, number, is_greedy, false) {
+        let checks_breaker = false;
+        if self.admit(context, number, quota, checks_breaker) {
             self.begin_survey(context, number, &body);
         }
     }
@@ -71,13 +76,13 @@ impl Asks {
         client: ClientId,
         request: Request,
         may_retry: bool,
-    ) -> (RequestSeq, bool) {
+    ) -> (RequestSeq, Quota) {
         let Request {
             reply,
             service,
             body,
             deadline,
-            otherwise,
+            fallback,
         } = request;
 
         let service = context.compact_name(&service);
@@ -87,18 +92,19 @@ impl Asks {
             !self.open.contains_key(&number)
         });
 
-        let asking = context.clients.get_mut(&client);
-        let restricted = asking.as_ref().and_then(|it| it.rule.clone());
-        let timeout = asking.as_ref().and_then(|it| it.timeout);
-        let in_flight = asking.map_or(0, |it| it.begin(&reply.address, Some(number)));
-        let is_over = !reply.address.is_empty() && in_flight > context.limits.proxied_in_flight;
+        let state = context.clients.get_mut(&client);
+        let restricted = state.as_ref().and_then(|it| it.rule.clone());
+        let timeout = state.as_ref().and_then(|it| it.timeout);
+        let in_flight = state.map_or(0, |it| it.begin(&reply.address, Some(number)));
+        let exceeds_proxy_limit =
+            !reply.address.is_empty() && in_flight > context.limits.proxied_in_flight;
         let rule = context.rule(&service);
         let patient = reply.is_patient().then(|| Patient::new(compact(&body)));
         let is_patient = patient.is_some();
         self.pending.bytes += patient.as_ref().map_or(0, |it| it.body.len());
 
-        let time = deadline.unwrap_or(rule.deadline);
-        let until = context.now + if is_patient { ENDLESS } else { time };
+        let duration = deadline.unwrap_or(rule.deadline);
+        let until = context.now + if is_patient { ENDLESS } else { duration };
         let may_keep = may_retry && self.retry_bytes + body.len() <= context.limits.bytes;
         let retry_body = may_keep.then(|| compact(&body));
         self.retry_bytes += retry_body.as_ref().map_or(0, Bytes::len);
@@ -115,53 +121,57 @@ impl Asks {
             service: service.clone(),
             since: context.now,
             until,
-            margin: timeout.map_or(Margin::NONE, |it| Margin::between(it, time)),
+            margin: timeout.map_or(Margin::NONE, |it| Margin::between(it, duration)),
             retry_body,
             patient,
-            otherwise,
+            fallback,
             owner: None,
             sent: context.now,
             worker: None,
             host: None,
             share: restricted.map(|it| (it, body.len())),
             survey: None,
-            is_over,
-            is_hasty: time < rule.deadline,
+            exceeds_proxy_limit,
+            has_short_deadline: duration < rule.deadline,
         };
 
-        let is_greedy = ask.share.as_ref().is_some_and(|(client, bytes)| {
+        let mut quota = Quota::Within;
+        if let Some((client, bytes)) = &ask.share {
             let request = (&service, *bytes);
-            !self
+            let fits = self
                 .shares
-                .add(&client.name, request, rule.in_flight, &context.limits)
-        });
+                .add(&client.name, request, rule.in_flight, &context.limits);
+            if !fits {
+                quota = Quota::Exceeded;
+            }
+        }
         self.open.insert(number, ask);
-        (number, is_greedy)
+        (number, quota)
     }
 
-    /// Starts a new request's timer, and checks the limits on open requests. With `breaks`, also
-    /// checks the service's circuit breaker. Returns `false` if it has refused the request.
+    /// Starts a new request's timer, and checks the limits on open requests. With `checks_breaker`,
+    /// also checks the service's circuit breaker. Returns `false` if it has refused the request.
     fn admit(
         &mut self,
         context: &mut Context,
         number: RequestSeq,
-        is_greedy: bool,
-        breaks: bool,
+        quota: Quota,
+        checks_breaker: bool,
     ) -> bool {
         let ask = &self.open[&number];
         self.deadlines.push(Reverse((ask.until, number)));
-        let refused = if ask.is_over {
+        let refused = if ask.exceeds_proxy_limit {
             Some("this socket has too many requests that wait: ask later".into())
-        } else if is_greedy {
+        } else if quota == Quota::Exceeded {
             Some("this client has too many requests in flight: ask later".into())
         } else if self.open.len() > context.limits.node_in_flight {
             Some("this node has too many requests that wait: ask later".into())
         } else if self.is_withdrawn || self.closed.contains(&ask.service) {
             Some("this node is about to stop: ask another one".into())
+        } else if checks_breaker {
+            self.check_breaker(context, number)
         } else {
-            breaks
-                .then(|| self.check_breaker(context, number))
-                .flatten()
+            None
         };
         let Some(text) = refused else {
             return true;

@@ -105,15 +105,17 @@ impl Asks {
     /// Writes one worker's reply or error to the client that has sent a request to all workers.
     /// Ends the whole request if this was the last worker.
     pub(super) fn end_part(&mut self, context: &mut Context, ask: &Ask, outcome: Outcome) {
-        let Some((number, survey)) = ask
-            .survey
-            .and_then(|it| Some((it, self.surveys.get_mut(&it)?)))
-        else {
+        let Some(number) = ask.survey else {
+            return;
+        };
+        let Some(survey) = self.surveys.get_mut(&number) else {
             return;
         };
 
         survey.open -= 1;
-        survey.replied += u32::from(outcome.is_ok());
+        if outcome.is_ok() {
+            survey.replied += 1;
+        }
         invariant("each asked worker has one outcome at most", || {
             survey.replied + survey.open <= survey.asked
         });
@@ -124,7 +126,7 @@ impl Asks {
         self.end_if_complete(context, number);
     }
 
-    /// For a request to all workers: stops waiting for the nodes that `is_meant` selects to list
+    /// For a request to all workers: stops waiting for the nodes that `is_selected` selects to list
     /// their workers. The client gets the error `code` for each such node. Returns `false` if
     /// `number` is not an open request to all workers.
     pub(super) fn give_up_nodes(
@@ -132,13 +134,13 @@ impl Asks {
         context: &mut Context,
         number: RequestSeq,
         code: Code,
-        is_meant: impl Fn(&Instance) -> bool,
+        is_selected: impl Fn(&Instance) -> bool,
     ) -> bool {
         let Some(survey) = self.surveys.get_mut(&number) else {
             return false;
         };
         let before = survey.nodes.len();
-        survey.nodes.retain(|it| !is_meant(it));
+        survey.nodes.retain(|it| !is_selected(it));
         for _ in survey.nodes.len()..before {
             let text = "a node has not listed its workers, so any that it has were not asked";
             write_no_reply(context, &self.open[&number], code, text);
@@ -176,7 +178,7 @@ impl Ask {
             service: self.service.clone(),
             retry_body: None,
             patient: None,
-            otherwise: None,
+            fallback: None,
             worker: Some(node),
             share: None,
             survey: Some(self.id.number),

@@ -16,7 +16,7 @@ use crate::wire::services::Code;
 
 /// For how many services the outcomes of requests are counted. Beyond this, the least recently
 /// requested service is forgotten.
-const REMEMBERED: usize = 1000;
+const MAX_SERVICES: usize = 1000;
 
 /// Statistics of the requests that this node's clients have sent to one service.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,7 +47,7 @@ struct Counts {
     unreplied: Option<Streak>,
     unsuccessful: Option<Streak>,
     /// The timeouts of requesters that have given up, as far as they are not counted yet.
-    vain_time: Time,
+    wasted_time: Time,
 }
 
 impl Counts {
@@ -160,19 +160,19 @@ impl Asked {
 
     /// Counts the timeout of a request whose requester chose a shorter deadline than the service
     /// has. It does not count against the service's health.
-    pub(super) fn count_hasty(&mut self, service: &Bytes, now: Time) {
+    pub(super) fn count_short_timeout(&mut self, service: &Bytes, now: Time) {
         self.change(service, |it| it.count(Some(Code::Timeout), now));
     }
 
     /// Adds the time for which a requester has waited in vain before it gave up. Returns whether
     /// these times have added up to another whole `deadline` of the service.
-    pub(super) fn add_vain_time(&mut self, service: &Bytes, time: Time, deadline: Time) -> bool {
+    pub(super) fn add_wasted_time(&mut self, service: &Bytes, time: Time, deadline: Time) -> bool {
         let mut is_whole = false;
         self.change(service, |asked| {
-            asked.vain_time += time.min(deadline);
-            is_whole = asked.vain_time >= deadline;
+            asked.wasted_time += time.min(deadline);
+            is_whole = asked.wasted_time >= deadline;
             if is_whole {
-                asked.vain_time -= deadline;
+                asked.wasted_time -= deadline;
             }
         });
         is_whole
@@ -188,7 +188,7 @@ impl Asked {
     }
 
     fn forget_oldest(&mut self) {
-        if self.services.len() < REMEMBERED {
+        if self.services.len() < MAX_SERVICES {
             return;
         }
         let oldest = self
@@ -235,14 +235,14 @@ impl Asked {
         all
     }
 
-    /// The statistics of up to `most` recently requested services, those with the most requests
+    /// The statistics of up to `max` recently requested services, those with the most requests
     /// first.
-    pub(in crate::services) fn list(&self, most: usize, now: Time) -> Vec<AskedStats> {
-        let lately = self
+    pub(in crate::services) fn list(&self, max: usize, now: Time) -> Vec<AskedStats> {
+        let recent = self
             .services
             .iter()
             .filter(|(_, counts)| now.saturating_sub(counts.last) < SERVICE_LISTED_FOR);
-        let mut stats: Vec<AskedStats> = lately
+        let mut stats: Vec<AskedStats> = recent
             .map(|(name, counts)| AskedStats {
                 name: name.clone(),
                 answered: counts.answered,
@@ -253,7 +253,7 @@ impl Asked {
             .collect();
         let asked = |it: &AskedStats| it.answered + it.failed.iter().sum::<u64>();
         stats.sort_unstable_by(|a, b| asked(b).cmp(&asked(a)).then_with(|| a.name.cmp(&b.name)));
-        stats.truncate(most);
+        stats.truncate(max);
         stats
     }
 }
@@ -336,14 +336,14 @@ mod tests {
     fn names_without_workers_do_not_evict_frequently_requested_services() {
         let mut asked = Asked::default();
         let second = Time::from_secs(1);
-        for number in 0..3 * REMEMBERED as u32 {
+        for number in 0..3 * MAX_SERVICES as u32 {
             let now = second * number;
             asked.count(&Bytes::from_static(b"risk"), None, now);
             let name = Bytes::from(format!("typo{number}"));
             asked.count(&name, Some(Code::NoWorker), now);
         }
-        assert_eq!(asked.services.len(), REMEMBERED);
-        let now = second * 3 * REMEMBERED as u32;
+        assert_eq!(asked.services.len(), MAX_SERVICES);
+        let now = second * 3 * MAX_SERVICES as u32;
         let stats = asked.list(2, now);
         assert_eq!(
             (&stats[0].name[..], stats[0].answered),
@@ -352,7 +352,7 @@ mod tests {
         assert_eq!(stats[1].failed[Code::NoWorker as usize], 1);
         assert_eq!(stats[0].requests_per_second, 1.0);
         assert_eq!(stats[0].failed_per_second, 0.0);
-        let all = asked.list(REMEMBERED, now);
+        let all = asked.list(MAX_SERVICES, now);
         let last = all.iter().find(|it| it.name == "typo2999");
         assert!(last.is_some_and(|it| it.failed_per_second > 0.0));
         let stats = asked.list(1, now + 2 * RATE_WINDOW);

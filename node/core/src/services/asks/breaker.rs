@@ -10,7 +10,7 @@ use crate::wire::RequestSeq;
 
 /// The most services that have a circuit breaker at a time. Failures of additional services are not
 /// counted.
-const MOST: usize = 10_000;
+const MAX_BREAKERS: usize = 10_000;
 
 #[derive(Debug)]
 struct Breaker {
@@ -18,12 +18,28 @@ struct Breaker {
     failures: u32,
     /// When the last failure was counted.
     failed_at: Time,
-    /// While the breaker is open: when it lets the next trial request through, and the length of
-    /// the wait that ends then. Each failed trial doubles the wait.
-    open: Option<(Time, Time)>,
+    /// Set while the breaker is open.
+    open: Option<Backoff>,
     /// The trial request that the open breaker has let through, to test whether the service's
     /// workers have recovered.
     probe: Option<RequestSeq>,
+}
+
+/// The wait of an open breaker before it lets the next trial request through.
+#[derive(Clone, Copy, Debug)]
+struct Backoff {
+    until: Time,
+    /// The length of the wait. Each failed trial doubles it.
+    wait: Time,
+}
+
+impl Backoff {
+    fn new(wait: Time, now: Time) -> Self {
+        Self {
+            until: now + wait,
+            wait,
+        }
+    }
 }
 
 /// A circuit breaker for each service to which requests of this node's clients have failed.
@@ -68,7 +84,7 @@ impl Breakers {
         let Some(breaker) = self.breakers.get_mut(service) else {
             return Verdict::Pass;
         };
-        let Some((until, _)) = breaker.open else {
+        let Some(Backoff { until, .. }) = breaker.open else {
             return Verdict::Pass;
         };
         if now >= until && !breaker.probe.is_some_and(is_open) {
@@ -89,17 +105,17 @@ impl Breakers {
     }
 
     /// Counts a request that has timed out or lost its worker. The service's breaker opens after
-    /// `most` failures in a row. Requests that are lost together with one worker count as one
+    /// `threshold` failures in a row. Requests that are lost together with one worker count as one
     /// failure.
     pub(super) fn failed(
         &mut self,
         service: &Bytes,
         number: RequestSeq,
         sent: Time,
-        most: u32,
+        threshold: u32,
         now: Time,
     ) {
-        if !self.breakers.contains_key(service) && self.breakers.len() >= MOST {
+        if !self.breakers.contains_key(service) && self.breakers.len() >= MAX_BREAKERS {
             return;
         }
         let breaker = self.breakers.entry(service.clone()).or_insert(Breaker {
@@ -114,12 +130,12 @@ impl Breakers {
         }
 
         match breaker.open {
-            None if most > 0 && breaker.failures >= most => {
-                breaker.open = Some((now + BREAKER_FIRST_WAIT, BREAKER_FIRST_WAIT));
+            None if threshold > 0 && breaker.failures >= threshold => {
+                breaker.open = Some(Backoff::new(BREAKER_FIRST_WAIT, now));
             }
-            Some((_, wait)) if breaker.probe == Some(number) => {
+            Some(Backoff { wait, .. }) if breaker.probe == Some(number) => {
                 let wait = (2 * wait).min(BREAKER_MAX_WAIT);
-                breaker.open = Some((now + wait, wait));
+                breaker.open = Some(Backoff::new(wait, now));
                 breaker.probe = None;
             }
             // Neither open the breaker nor extend its wait. Either too few requests have failed, or

@@ -66,12 +66,19 @@ impl Streak {
     /// Returns `streak` with one more failed request. Starts a new streak if there is none, or if
     /// its last failure is too old.
     pub(super) fn extend(streak: Option<Self>, now: Time) -> Self {
-        let streak = streak.filter(|it| now.saturating_sub(it.last) < MAX_FINDING_HOLD);
-        Self {
-            count: streak.map_or(1, |it| it.count.saturating_add(1)),
-            first: streak.map_or(now, |it| it.first),
-            last: now,
-            longest_gap: streak.map_or(Time::ZERO, |it| it.longest_gap.max(now - it.last)),
+        match streak {
+            Some(streak) if now.saturating_sub(streak.last) < MAX_FINDING_HOLD => Self {
+                count: streak.count.saturating_add(1),
+                first: streak.first,
+                last: now,
+                longest_gap: streak.longest_gap.max(now - streak.last),
+            },
+            _ => Self {
+                count: 1,
+                first: now,
+                last: now,
+                longest_gap: Time::ZERO,
+            },
         }
     }
 

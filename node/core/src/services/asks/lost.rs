@@ -17,7 +17,7 @@ impl Asks {
         {
             self.deadlines.pop();
             let is_survey = self.give_up_nodes(context, number, Code::Timeout, |_| true);
-            if is_survey || self.outlasts_doubt(context, number) {
+            if is_survey || self.survives_loss_timer(context, number) {
                 continue;
             }
             let Some(ask) = self.open.get(&number) else {
@@ -25,13 +25,13 @@ impl Asks {
             };
 
             let seconds = at.saturating_sub(ask.since).as_secs_f64();
-            let where_it_is = match (ask.worker, ask.id.attempt) {
+            let status = match (ask.worker, ask.id.attempt) {
                 (Some(_), _) => "a worker has it and may still do it",
                 (None, 0) => "it waited for a worker, or was lost with a node or a link",
                 (None, _) => "its workers were lost, and no other took it in time",
             };
-            let text = format!("no answer within {seconds} s: {where_it_is}");
-            if ask.survey.is_none() && !ask.is_hasty {
+            let text = format!("no answer within {seconds} s: {status}");
+            if ask.survey.is_none() && !ask.has_short_deadline {
                 // Count the timeout in the circuit breaker. Pass the current time as the time of
                 // sending, so that each timeout counts: the breaker can skip a request that was
                 // sent before the previous failure.
@@ -57,14 +57,14 @@ impl Asks {
         let lost = self.attempts(|ask| is_gone(ask.worker));
         // Find the idempotent requests that were sent to an owner that has gone, to retry them.
         // Other requests to that owner stay open, because they may have reached a worker.
-        let unsure = self
+        let maybe_lost = self
             .attempts(|ask| ask.retry_body.is_some() && ask.worker.is_none() && is_gone(ask.owner));
         for id in lost {
             let text = "the node of its worker has gone: it may have been executed".into();
             self.fail_attempt(context, id.number, id.attempt, Code::WorkerLost, text);
         }
 
-        for id in unsure {
+        for id in maybe_lost {
             // Retry the request, because it may have been lost with its service's owner. If no time
             // is left for a retry, do nothing: the request soon ends at its deadline.
             self.retry(context, id.number);
@@ -78,11 +78,11 @@ impl Asks {
         }
     }
 
-    /// The id of the current attempt of each open request for which `holds` returns true.
-    pub(super) fn attempts(&self, holds: impl Fn(&Ask) -> bool) -> BTreeSet<RequestId> {
+    /// The id of the current attempt of each open request for which `is_selected` returns true.
+    pub(super) fn attempts(&self, is_selected: impl Fn(&Ask) -> bool) -> BTreeSet<RequestId> {
         self.open
             .values()
-            .filter(|ask| holds(ask))
+            .filter(|ask| is_selected(ask))
             .map(|ask| ask.id)
             .collect()
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
-use super::Asks;
+use super::{Asks, Quota};
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
@@ -182,12 +182,17 @@ impl Asks {
     /// open requests, so that the backlog of a service without workers does not block other
     /// services.
     pub(in crate::services) fn takes_patient(&self, context: &Context, has_requests: bool) -> bool {
-        self.pending.bytes < context.limits.bytes * if has_requests { 1 } else { 2 }
+        let limit = if has_requests {
+            context.limits.bytes
+        } else {
+            2 * context.limits.bytes
+        };
+        self.pending.bytes < limit
     }
 
     /// Holds a request at this node until its service has a worker. No worker has got the request
     /// yet.
-    pub(super) fn add_pending(&mut self, context: &Context, number: RequestSeq, is_excess: bool) {
+    pub(super) fn add_pending(&mut self, context: &Context, number: RequestSeq, quota: Quota) {
         let Some(ask) = self.open.get_mut(&number) else {
             return;
         };
@@ -209,10 +214,9 @@ impl Asks {
                     ..Line::default()
                 }
             });
-        if is_excess {
-            line.excess.insert(number)
-        } else {
-            line.requests.insert(number)
+        match quota {
+            Quota::Within => line.requests.insert(number),
+            Quota::Exceeded => line.excess.insert(number),
         };
         self.pending
             .next_tick
@@ -235,7 +239,10 @@ impl Asks {
                 }
             }
 
-            let waits = !line.requests.is_empty() || !line.excess.is_empty();
+            if line.requests.is_empty() && line.excess.is_empty() {
+                return false;
+            }
+
             let requester = context.me.0;
             let number = line.question;
             let id = RequestId {
@@ -255,16 +262,15 @@ impl Asks {
                 body: last_frame(service).into(),
                 margin: Margin::NONE,
             };
-            if waits && workers.serves(service) && !context.needs_owner(service) {
+            if workers.serves(service) && !context.needs_owner(service) {
                 let body = last_frame(b"200").into();
                 context.send(context.me, Message::Answer { number, body });
-            } else if waits && is_at_hub && !workers.serves(service) {
+            } else if is_at_hub && !workers.serves(service) {
                 context.forward(id, Bytes::from_static(IS_SERVED), last_frame(service), None);
-            } else if waits {
+            } else {
                 context.send(context.owner_of(service), question);
             }
-
-            waits
+            true
         });
         self.pending.abandoned += ended.len();
         for number in ended {
@@ -288,24 +294,24 @@ impl Asks {
             .services
             .iter()
             .find(|(_, line)| line.question == question);
-        let served = asked
-            .filter(|_| answer.ends_with(b"200"))
-            .map(|it| it.0.clone());
-        if let Some(service) = served {
-            let most = context.rule(&service).in_flight;
-            self.send_pending(context, &service, most as usize);
+        if let Some((service, _)) = asked
+            && answer.ends_with(b"200")
+        {
+            let service = service.clone();
+            let max = context.rule(&service).in_flight;
+            self.send_pending(context, &service, max as usize);
         }
     }
 
-    /// Sends up to `most` of the requests that wait at this node for a worker of `service`. Also
+    /// Sends up to `max` of the requests that wait at this node for a worker of `service`. Also
     /// sends one of those that wait because their restricted client has exceeded its quota of open
     /// requests.
-    pub(super) fn send_pending(&mut self, context: &mut Context, service: &Bytes, most: usize) {
+    pub(super) fn send_pending(&mut self, context: &mut Context, service: &Bytes, max: usize) {
         let Some(line) = self.pending.services.get_mut(service) else {
             return;
         };
         let mut due: Vec<RequestSeq> = std::iter::from_fn(|| line.requests.pop_first())
-            .take(most)
+            .take(max)
             .collect();
         due.extend(line.excess.pop_first());
         for number in due {
@@ -323,7 +329,7 @@ impl Asks {
         // Keep the request at this node if the service's owner is dead, until a new ring names the
         // next owner.
         if !context.mesh.is_live(context.owner_of(service)) {
-            return self.add_pending(context, number, false);
+            return self.add_pending(context, number, Quota::Within);
         }
         self.send(number, body);
     }
@@ -331,7 +337,7 @@ impl Asks {
     /// Starts a timer for a request without a deadline that may be lost, but must not be resent
     /// because it may have run. If no worker is known to have the request when the timer expires,
     /// the node reports it to the driver as possibly lost.
-    pub(super) fn doubt(&mut self, context: &Context, number: RequestSeq) {
+    pub(super) fn start_loss_timer(&mut self, context: &Context, number: RequestSeq) {
         if let Some(ask) = self.open.get_mut(&number)
             && let Some(patient) = &mut ask.patient
         {
@@ -344,7 +350,11 @@ impl Asks {
     /// Returns whether a request stays open although its timer has expired. Only a request without
     /// a deadline can: its timer runs because it may be lost. If no worker is known to have it, it
     /// is retried, or reported to the driver as possibly lost.
-    pub(super) fn outlasts_doubt(&mut self, context: &mut Context, number: RequestSeq) -> bool {
+    pub(super) fn survives_loss_timer(
+        &mut self,
+        context: &mut Context,
+        number: RequestSeq,
+    ) -> bool {
         let Some(ask) = self.open.get_mut(&number) else {
             return false;
         };

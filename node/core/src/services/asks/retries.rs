@@ -25,10 +25,10 @@ impl Retries {
 }
 
 /// The wait before the next retry of a request. Its maximum doubles with each of the `attempts` so
-/// far. The random number `chance` picks a time between half of that maximum and all of it.
-fn wait(attempts: u32, chance: u64) -> Time {
+/// far. The random number `random` picks a time between half of that maximum and all of it.
+fn wait(attempts: u32, random: u64) -> Time {
     let step = FIRST_RETRY_WAIT.saturating_mul(1 << (attempts - 1).min(10));
-    step / 2 + (step / 2).mul_f64((chance >> 11) as f64 / (1_u64 << 53) as f64)
+    step / 2 + (step / 2).mul_f64((random >> 11) as f64 / (1_u64 << 53) as f64)
 }
 
 impl Asks {
@@ -39,8 +39,8 @@ impl Asks {
             return false;
         };
         let attempts = u32::from(ask.id.attempt) + 1;
-        let chance = mix(context.me.0 ^ (number.get() << 8) ^ u64::from(attempts));
-        let at = context.now + wait(attempts, chance);
+        let random = mix(context.me.0 ^ (number.get() << 8) ^ u64::from(attempts));
+        let at = context.now + wait(attempts, random);
         if ask.retry_body.is_none() || at >= ask.until || ask.id.attempt == u8::MAX {
             return false;
         }

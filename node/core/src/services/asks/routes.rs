@@ -6,7 +6,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_zmtp::frames::last_frame;
 
-use super::shortcuts::{Shortcuts, Way};
+use super::shortcuts::{ShortcutChoice, Shortcuts};
 use super::{Ask, Asks};
 use crate::invariants::invariant;
 use crate::memory::{Shrink, compact};
@@ -168,25 +168,28 @@ impl Asks {
                 last_sent,
                 ..
             } = &mut self.routes;
-            let follows = || last_sent.contains_key(&(ask.client, ask.service.clone()));
-            return match shortcuts.choose(context, &ask.service, owner, follows) {
-                Way::Owner => Route::Owner(owner),
-                Way::Host(node, series) => Route::Host(node, series),
-                Way::Wait => Route::Hold,
+            let has_earlier_request = || last_sent.contains_key(&(ask.client, ask.service.clone()));
+            return match shortcuts.choose(context, &ask.service, owner, has_earlier_request) {
+                ShortcutChoice::Owner => Route::Owner(owner),
+                ShortcutChoice::Host(node, series) => Route::Host(node, series),
+                ShortcutChoice::Wait => Route::Hold,
             };
         }
 
-        match (subject == ask.service, context.reaches(owner)) {
-            (false, false) => Route::Served,
-            (true, false) => workers
-                .pick_free(&ask.service)
-                .map_or(Route::Hold, Route::Worker),
-            (true, true) if !self.may_overtake(context, ask) => {
-                let idle = workers.pick_idle(&ask.service);
-                idle.map_or(Route::Owner(owner), Route::Worker)
+        let is_management = subject != ask.service;
+        if !context.reaches(owner) {
+            if is_management {
+                return Route::Served;
             }
-            (_, true) => Route::Owner(owner),
+            let free = workers.pick_free(&ask.service);
+            return free.map_or(Route::Hold, Route::Worker);
         }
+        if is_management || self.may_overtake(context, ask) {
+            return Route::Owner(owner);
+        }
+
+        let idle = workers.pick_idle(&ask.service);
+        idle.map_or(Route::Owner(owner), Route::Worker)
     }
 
     /// Whether `ask` could overtake an earlier request of its client if it went straight to a local
@@ -252,7 +255,9 @@ impl Asks {
             Route::Hub => {
                 ask.owner = Some(me);
                 ask.worker = Some(me);
-                ask.patient.iter_mut().for_each(|it| it.may_have_run = true);
+                if let Some(patient) = &mut ask.patient {
+                    patient.may_have_run = true;
+                }
                 // An uplink carries only one time, after which the request must not begin.
                 let until = ask.patient.is_none().then(|| ask.margin.before(ask.until));
                 context.forward(id, ask.service.clone(), body, until);

@@ -79,8 +79,8 @@ impl Sample {
         is_excessive.then(|| self.share(|it| it.failed, now))
     }
 
-    fn exceeds(&self, of: fn(&Second) -> u32, threshold: Threshold, now: Time) -> bool {
-        if self.sum(of, now) < threshold.count || self.share(of, now) <= threshold.share {
+    fn exceeds(&self, counter: fn(&Second) -> u32, threshold: Threshold, now: Time) -> bool {
+        if self.sum(counter, now) < threshold.count || self.share(counter, now) <= threshold.share {
             return false;
         }
         // The service counts as failing for a while after its last failure, and for longer if its
@@ -88,7 +88,7 @@ impl Sample {
         // failure does not prolong that time after a short burst, as in a deployment.
         let times: Vec<_> = self
             .seconds(now)
-            .filter(|it| of(it) > 0)
+            .filter(|it| counter(it) > 0)
             .map(|it| it.at)
             .collect();
         let mut gaps: Vec<_> = times.windows(2).map(|it| it[0] - it[1]).collect();
@@ -97,12 +97,12 @@ impl Sample {
         now < Time::from_secs(times[0]) + hold(Time::from_secs(gap))
     }
 
-    fn share(&self, of: fn(&Second) -> u32, now: Time) -> f64 {
-        self.sum(of, now) as f64 / self.sum(|it| it.all, now) as f64
+    fn share(&self, counter: fn(&Second) -> u32, now: Time) -> f64 {
+        self.sum(counter, now) as f64 / self.sum(|it| it.all, now) as f64
     }
 
-    fn sum(&self, of: fn(&Second) -> u32, now: Time) -> u64 {
-        self.seconds(now).map(of).map(u64::from).sum()
+    fn sum(&self, counter: fn(&Second) -> u32, now: Time) -> u64 {
+        self.seconds(now).map(counter).map(u64::from).sum()
     }
 
     fn seconds(&self, now: Time) -> impl Iterator<Item = &Second> {

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Ask, Asks};
+use super::{Ask, Asks, Quota};
 use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::services::context::Context;
@@ -107,10 +107,10 @@ impl Asks {
     /// Handles a peer's notice that requests which it forwarded to node `to` may be lost. Starts a
     /// search for this node's requests without a deadline that may have taken that path.
     pub(in crate::services) fn handle_interrupted(&mut self, context: &mut Context, to: Instance) {
-        let unsure = self.attempts(|ask| {
+        let maybe_lost = self.attempts(|ask| {
             ask.worker == Some(to) || ask.patient.as_ref().is_some_and(|it| it.is_passed_on)
         });
-        self.search(context, unsure.into_iter().map(|it| it.number));
+        self.search(context, maybe_lost.into_iter().map(|it| it.number));
     }
 
     /// Starts a search for the requests without a deadline that may have passed through one of the
@@ -132,8 +132,8 @@ impl Asks {
             if let Some(patient) = &mut ask.patient {
                 let hosts = hosts.get(&ask.service);
                 patient.may_have_run |= hosts.is_some_and(|it| !it.is_disjoint(lost));
-                let mut way = ask.owner.iter().chain(&ask.worker);
-                if patient.is_passed_on || way.any(|it| lost.contains(it)) {
+                let mut path = ask.owner.iter().chain(&ask.worker);
+                if patient.is_passed_on || path.any(|it| lost.contains(it)) {
                     // Search for this request. From now on, assume that it was forwarded to an
                     // unknown node, because the notice of such a forwarding may be lost, too.
                     patient.is_passed_on = true;
@@ -163,7 +163,7 @@ impl Asks {
             };
             let mut hosts = self.searches.hosts.get(&ask.service).into_iter().flatten();
             if ask.may_have_run() || hosts.any(|it| !context.mesh.is_live(*it)) {
-                self.doubt(context, number);
+                self.start_loss_timer(context, number);
             } else {
                 let search = self.searches.open.entry(ask.service.clone()).or_default();
                 search.missing.insert(ask.id);
@@ -228,9 +228,9 @@ impl Asks {
             match ask.filter(|it| it.is_sent_patiently()) {
                 Some(ask) if found.is_some() && !ask.may_have_run() && id.attempt < u8::MAX => {
                     ask.id.attempt += 1;
-                    self.add_pending(context, id.number, false);
+                    self.add_pending(context, id.number, Quota::Within);
                 }
-                Some(_) => self.doubt(context, id.number),
+                Some(_) => self.start_loss_timer(context, id.number),
                 None => {}
             }
         }

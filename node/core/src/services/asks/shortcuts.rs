@@ -31,7 +31,7 @@ pub(super) struct Shortcuts {
 }
 
 /// Whether a request goes through its service's owner, takes a shortcut, or waits.
-pub(super) enum Way {
+pub(super) enum ShortcutChoice {
     Owner,
     /// The request goes directly to the given node, which has workers for the service. If that node
     /// has all the workers, the number identifies a series of requests that must stay in order.
@@ -52,7 +52,7 @@ struct Paths {
     hosts: Vec<Host>,
     /// If a single node has all workers: that node, and the number that identifies the current
     /// series of ordered requests to it.
-    only: Option<(Instance, u64)>,
+    single_host: Option<(Instance, u64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,41 +120,51 @@ impl Shortcuts {
             .collect();
         self.last += 1;
 
-        let only = (hosts.len() == 1).then(|| (hosts[0].node, self.last));
+        let single_host = (hosts.len() == 1).then(|| (hosts[0].node, self.last));
         let former = before.into_iter().filter(|it| it.open > 0);
         hosts.extend(former.map(|it| Host { room: 0, ..it }));
-        let phase = only.map_or(Phase::Open, |_| Phase::Granted);
-        let paths = Paths { phase, hosts, only };
+        let phase = if single_host.is_some() {
+            Phase::Granted
+        } else {
+            Phase::Open
+        };
+        let paths = Paths {
+            phase,
+            hosts,
+            single_host,
+        };
         self.services.insert(compact(&shortcut.service), paths);
     }
 
     /// Decides whether a request takes the service's shortcut, goes through `owner`, or waits. A
-    /// request on the shortcut counts towards the limit of the chosen node. `follows` tells whether
-    /// the same client has an unanswered request that went through the owner, and must not be
-    /// overtaken.
+    /// request on the shortcut counts towards the limit of the chosen node. `has_earlier_request`
+    /// tells whether the same client has an unanswered request that went through the owner, and
+    /// must not be overtaken.
     pub(super) fn choose(
         &mut self,
         context: &mut Context,
         service: &Bytes,
         owner: Instance,
-        follows: impl FnOnce() -> bool,
-    ) -> Way {
+        has_earlier_request: impl FnOnce() -> bool,
+    ) -> ShortcutChoice {
         let Some(paths) = self.services.get_mut(service) else {
-            return Way::Owner;
+            return ShortcutChoice::Owner;
         };
-        match (paths.phase, paths.only) {
-            (Phase::Closed, _) => Way::Owner,
-            (Phase::Opening(_) | Phase::Closing(_), _) => Way::Wait,
-            (Phase::Granted, Some((host, _))) if follows() => {
+        match (paths.phase, paths.single_host) {
+            (Phase::Closed, _) => ShortcutChoice::Owner,
+            (Phase::Opening(_) | Phase::Closing(_), _) => ShortcutChoice::Wait,
+            (Phase::Granted, Some((host, _))) if has_earlier_request() => {
                 let routes = [(owner, Some(host))];
                 let wait = self.send_fence(context, service, &routes, SHORTCUT_OPENING_TIMEOUT);
                 self.set_phase(service, Phase::Opening(wait));
-                Way::Wait
+                ShortcutChoice::Wait
             }
-            (_, only) => match paths.pick(context) {
-                Some(node) => Way::Host(node, only.map(|it| it.1)),
-                None if only.is_some() && self.close_to(context, service) => Way::Wait,
-                None => Way::Owner,
+            (_, single_host) => match paths.pick(context) {
+                Some(node) => ShortcutChoice::Host(node, single_host.map(|(_, series)| series)),
+                None if single_host.is_some() && self.begin_closing(context, service) => {
+                    ShortcutChoice::Wait
+                }
+                None => ShortcutChoice::Owner,
             },
         }
     }
@@ -211,7 +221,7 @@ impl Shortcuts {
                     self.check_at(wait.until);
                 }
                 Phase::Opening(_) => {
-                    self.close_to(context, &service);
+                    self.begin_closing(context, &service);
                 }
                 Phase::Closing(_) => self.end(&service),
                 _ => {}
@@ -227,7 +237,7 @@ impl Shortcuts {
     pub(super) fn close(&mut self, context: &mut Context, service: &Bytes) {
         let paths = self.services.get(service);
         if paths.is_some_and(|it| !matches!(it.phase, Phase::Closing(_) | Phase::Closed)) {
-            self.close_to(context, service);
+            self.begin_closing(context, service);
         }
     }
 
@@ -237,17 +247,17 @@ impl Shortcuts {
         let open = self
             .services
             .iter()
-            .filter(|it| it.1.phase != Phase::Closed);
-        for service in open.map(|it| it.0.clone()).collect::<Vec<_>>() {
-            self.close_to(context, &service);
+            .filter(|(_, paths)| paths.phase != Phase::Closed);
+        for service in open.map(|(service, _)| service.clone()).collect::<Vec<_>>() {
+            self.begin_closing(context, &service);
         }
     }
 
     /// Closes the shortcut of a service. Returns whether new requests must wait until those already
     /// on the shortcut have arrived, to keep their order.
-    fn close_to(&mut self, context: &mut Context, service: &Bytes) -> bool {
+    fn begin_closing(&mut self, context: &mut Context, service: &Bytes) -> bool {
         if let Some(paths) = self.services.get(service)
-            && let Some((host, _)) = paths.only
+            && let Some((host, _)) = paths.single_host
             && !paths.is_unused()
             && context.mesh.is_live(host)
         {
@@ -297,7 +307,7 @@ impl Shortcuts {
         if let Some(paths) = self.services.get_mut(service) {
             paths.phase = phase;
             invariant("only a shortcut to a single host waits for a fence", || {
-                paths.only.is_some()
+                paths.single_host.is_some()
             });
         }
     }
@@ -321,13 +331,13 @@ impl Paths {
     /// requests in proportion to their workers' capacity. Returns `None` if no node can take one
     /// now.
     fn pick(&mut self, context: &Context) -> Option<Instance> {
-        let takes = |node| {
+        let is_usable = |node| {
             context.reaches(node) && !context.is_full(node) && !context.mesh.is_peer_draining(node)
         };
         let host = self
             .hosts
             .iter_mut()
-            .filter(|it| it.open < it.room && takes(it.node))
+            .filter(|it| it.open < it.room && is_usable(it.node))
             .min_by_key(|it| it.sent / u64::from(it.room))?;
         host.open += 1;
         host.sent += 1;

@@ -71,15 +71,16 @@ impl Asks {
             return;
         };
 
-        // It might have succeeded by the deadline. But workers that give up early must not hide a
-        // service that hangs. So it counts as a share of a timeout, by how long it was awaited.
+        // The request might have succeeded by the deadline. But workers that give up early must not
+        // hide a service that hangs. So the request counts as a fraction of a timeout, by how long
+        // its requester has waited.
         let waited = ask.margin.before(ask.until).saturating_sub(ask.since);
         let deadline = context.rule(&ask.service).deadline;
         let is_counted = ask.survey.is_none()
             && self
                 .by_service
-                .add_vain_time(&ask.service, waited, deadline);
-        ask.is_hasty = !is_counted;
+                .add_wasted_time(&ask.service, waited, deadline);
+        ask.has_short_deadline = !is_counted;
         if is_counted {
             let service = ask.service.clone();
             self.count_failure(context, &service, number, context.now);

@@ -58,7 +58,8 @@ impl Pool {
         }
 
         self.granted.at.insert(requester, context.now);
-        let hosts = self.hosts(picked.0, context.rule(service).in_flight);
+        let (picked_node, _) = picked;
+        let hosts = self.hosts(picked_node, context.rule(service).in_flight);
         let is_local = hosts.iter().any(|it| it.node == requester);
         let is_busy = hosts.len() > 1 && self.workers.has_backlog(picked);
         if !is_local && !is_busy {
@@ -72,8 +73,8 @@ impl Pool {
 
     /// Lists the nodes with workers of this service, for a shortcut, in round-robin order after the
     /// node `last`. Each entry says how many requests may be sent there at a time, at most
-    /// `most_in_flight`.
-    fn hosts(&self, last: Instance, most_in_flight: u32) -> Vec<Host> {
+    /// `max_in_flight`.
+    fn hosts(&self, last: Instance, max_in_flight: u32) -> Vec<Host> {
         let mut nodes = BTreeMap::<Instance, (u32, u32)>::new();
         for ((node, _), worker) in self.workers.iter() {
             let (workers, credit) = nodes.entry(*node).or_default();
@@ -85,7 +86,7 @@ impl Pool {
             .into_iter()
             .map(|(node, (workers, credit))| Host {
                 node,
-                room: most_in_flight.min(if is_only { credit } else { workers }),
+                room: max_in_flight.min(if is_only { credit } else { workers }),
             })
             .collect();
         hosts.sort_by_key(|it| it.node <= last);

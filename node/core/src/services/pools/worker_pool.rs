@@ -120,10 +120,16 @@ impl WorkerPool {
     /// the caller can reassign the excess. Returns an empty set if the service has only one worker,
     /// because reassigning could reorder that worker's requests.
     pub(super) fn take_overbooked(&mut self) -> BTreeSet<WorkerId> {
-        let taken = self
-            .has_room()
-            .then(|| std::mem::take(&mut self.overbooked));
-        taken.filter(|_| self.workers.len() > 1).unwrap_or_default()
+        if !self.has_room() {
+            return BTreeSet::new();
+        }
+
+        let overbooked = std::mem::take(&mut self.overbooked);
+        if self.workers.len() > 1 {
+            overbooked
+        } else {
+            BTreeSet::new()
+        }
     }
 
     pub(super) fn is_overbooked(&self) -> bool {
@@ -139,16 +145,16 @@ impl WorkerPool {
 
     /// Picks the least busy worker for a request, and uses one of its credits. Among equals,
     /// prefers a worker at the requester's node, and then the one that has waited longest. Skips
-    /// the nodes for which `takes` is false, because the link to them is full.
+    /// the nodes for which `has_link_room` is false, because the link to them is full.
     pub(super) fn pick(
         &mut self,
         requester: Instance,
-        takes: impl Fn(Instance) -> bool,
+        has_link_room: impl Fn(Instance) -> bool,
     ) -> Option<WorkerId> {
         let best = self
             .free
             .iter()
-            .filter(|(node, _)| takes(**node))
+            .filter(|(node, _)| has_link_room(**node))
             .filter_map(|(node, free)| Some((*node, free.first()?)))
             .min_by_key(|(node, it)| (it.outstanding, *node != requester, it.picked));
         let worker = best.map(|(node, rank)| (node, rank.client))?;

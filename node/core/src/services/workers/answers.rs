@@ -18,7 +18,7 @@ use crate::services::verbs::Sender;
 use crate::settings::{Right, Scope};
 use crate::wire::services::{Code, Message, Patience, RequestId};
 
-const UNASKED: &str =
+const UNSOLICITED_REPLY: &str =
     "it answers no request: send one reply to each, after all frames up to the empty one";
 
 impl Workers {
@@ -47,7 +47,7 @@ impl Workers {
             // or ROUTER socket would mistake the error for a request.
             None => context
                 .outputs
-                .push_back(Output::Dropped(client, UNASKED.into())),
+                .push_back(Output::Dropped(client, UNSOLICITED_REPLY.into())),
         }
     }
 
@@ -67,7 +67,13 @@ impl Workers {
                 Ok(body)
             }
         });
-        if self.send(context, client, id, answer, true) && !self.release(context, client, id) {
+        let is_last = true;
+        let is_permitted = self.send(context, client, id, answer, is_last);
+        if !is_permitted {
+            return;
+        }
+
+        if !self.release(context, client, id) {
             self.release_elsewhere(context, client, id);
         }
     }
@@ -181,7 +187,8 @@ impl Workers {
             return Ok(None);
         };
         match self.service_of(Some(client), id) {
-            Some(service) => scope.allows(service).then_some(None).ok_or(()),
+            Some(service) if scope.allows(service) => Ok(None),
+            Some(_) => Err(()),
             None => Ok(Some(Arc::clone(scope))),
         }
     }

@@ -32,7 +32,7 @@ impl Served {
 /// requests.
 #[derive(Debug, Default)]
 pub(super) struct FreeCredit {
-    done: BTreeMap<Served, u32>,
+    freed: BTreeMap<Served, u32>,
     /// The workers that have got requests which skipped the service's owner, and whose lower free
     /// credit must still be reported to it. Freed credit is reported first. So the owner can still
     /// assign its waiting requests, and this node's own requests cannot starve them.
@@ -56,7 +56,7 @@ impl FreeCredit {
         if owner == context.me {
             context.send(owner, message(served, 1));
         } else if context.mesh.live().contains(&owner) {
-            let count = self.done.entry(served).or_default();
+            let count = self.freed.entry(served).or_default();
             *count += 1;
             if *count == 1 {
                 context.wake_link(owner);
@@ -96,28 +96,32 @@ impl FreeCredit {
         let served = next
             .filter(|it| it.owner == owner && it.service == service)?
             .clone();
-        if let Some(count) = self.done.remove(&served) {
+        if let Some(count) = self.freed.remove(&served) {
             context.send(owner, message(served.clone(), count));
         }
         self.used.take(&served).map(|it| it.worker)
     }
 
     pub(super) fn remove(&mut self, served: &Served) {
-        self.done.remove(served);
+        self.freed.remove(served);
         self.used.remove(served);
     }
 
     pub(super) fn retain(&mut self, stays: impl Fn(&Served) -> bool) {
-        self.done.retain(|it, _| stays(it));
+        self.freed.retain(|it, _| stays(it));
         self.used.retain(stays);
     }
 
     /// Takes the next message that tells `owner` how much credit a worker of this node has freed.
     pub(super) fn take(&mut self, owner: Instance) -> Option<Message> {
         let first = Served::new(owner, Bytes::new(), ClientId(0));
-        let (served, _) = self.done.range(first..).next()?;
-        let served = (served.owner == owner).then(|| served.clone())?;
-        let count = self.done.remove(&served)?;
+        let (served, _) = self.freed.range(first..).next()?;
+        if served.owner != owner {
+            return None;
+        }
+
+        let served = served.clone();
+        let count = self.freed.remove(&served)?;
         Some(message(served, count))
     }
 }

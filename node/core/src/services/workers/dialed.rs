@@ -109,7 +109,13 @@ impl Dialed {
             }
         }
         reusable.sort_unstable();
-        surplus.extend(reusable.iter().rev().skip(MAX_IDLE).map(|it| it.1));
+        surplus.extend(
+            reusable
+                .iter()
+                .rev()
+                .skip(MAX_IDLE)
+                .map(|(_, client)| *client),
+        );
         surplus
     }
 }
@@ -199,11 +205,11 @@ impl Workers {
             // Close the worker's idle connections, too. A connection has broken during a request,
             // so the worker has probably exited, and requests sent over the others would be lost.
             dialed.connections.retain(|client, connection| {
-                let stays = matches!(connection.state, State::Busy(_));
-                context
-                    .outputs
-                    .extend((!stays).then_some(Output::CloseClient(*client)));
-                stays
+                let is_busy = matches!(connection.state, State::Busy(_));
+                if !is_busy {
+                    context.outputs.push_back(Output::CloseClient(*client));
+                }
+                is_busy
             });
         }
 

@@ -41,7 +41,9 @@ impl DirectLoad {
     pub(super) fn end_unreported(&mut self, load: u32) -> bool {
         self.is_contested &= load > 0;
         let was_unreported = self.unreported > 0;
-        self.unreported -= u32::from(was_unreported);
+        if was_unreported {
+            self.unreported -= 1;
+        }
         was_unreported
     }
 }
@@ -52,8 +54,10 @@ impl Workers {
     pub(in crate::services) fn handle_direct(&mut self, context: &mut Context, direct: Direct) {
         let id = direct.id;
         let requester = Instance(direct.id.requester);
-        let Some((client, has_rivals)) = self.pick_for(context, &direct) else {
-            if let Some((pool, series)) = self.pools.get_mut(&direct.service).zip(direct.series) {
+        let Some((client, has_other_workers)) = self.pick_for(context, &direct) else {
+            if let Some(pool) = self.pools.get_mut(&direct.service)
+                && let Some(series) = direct.series
+            {
                 pool.declined.insert(requester, series);
             }
             self.report_direct(context, &direct.service);
@@ -69,16 +73,15 @@ impl Workers {
         served.direct.unreported += 1;
 
         let owner = served.owner;
-        served.direct.is_contested = has_rivals && owner != context.me;
+        served.direct.is_contested = has_other_workers && owner != context.me;
         let may_wait = direct.series.is_some() && served.direct.unreported == 1;
         self.hand_over(context, client, &service);
 
         if may_wait && owner != context.me {
-            _ = self
-                .next_report
-                .get_or_insert(context.now + REPORT_DIRECT_AFTER)
+            self.next_report
+                .get_or_insert(context.now + REPORT_DIRECT_AFTER);
         } else {
-            self.report(context, client, &service)
+            self.report(context, client, &service);
         }
     }
 
@@ -95,13 +98,13 @@ impl Workers {
         }
 
         let pool = self.pools.get_mut(service)?;
-        let has_rivals = pool.has_several() || direct.series.is_none();
+        let has_other_workers = pool.has_several() || direct.series.is_none();
         let worker = match direct.series {
             Some(series) if pool.declined.get(&requester) == Some(&series) => None,
             Some(_) => self.pick_free(service),
             None => self.pick_idle(service),
         };
-        Some((worker?, has_rivals))
+        Some((worker?, has_other_workers))
     }
 
     /// Accepts a request that the service's owner has assigned to a local worker. But if that
@@ -110,7 +113,8 @@ impl Workers {
     /// while other workers are idle.
     pub(super) fn accept_unless_taken(&mut self, context: &mut Context, work: Work) {
         let served = self.service(work.worker, &work.service);
-        if !served.is_some_and(|it| std::mem::take(&mut it.direct.is_contested)) {
+        let was_contested = served.is_some_and(|it| std::mem::take(&mut it.direct.is_contested));
+        if !was_contested {
             return self.accept(context, work);
         }
         self.report(context, work.worker, &work.service);
@@ -152,8 +156,10 @@ impl Workers {
 
     /// Tells the owner a worker's free credit.
     fn report(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
-        let is_registered = !self.is_retiring;
-        let Some(served) = self.service(client, service).filter(|_| is_registered) else {
+        if self.is_retiring {
+            return;
+        }
+        let Some(served) = self.service(client, service) else {
             return;
         };
         let owner = served.owner;

@@ -35,8 +35,9 @@ impl Workers {
     /// first holds it back until the requester's node permits it to run, so that it cannot run
     /// twice.
     pub(super) fn pass_gate(&mut self, context: &mut Context, work: Work) {
-        let key = (Instance(work.request.id.requester), work.service.clone());
-        if !context.mesh.is_live(key.0) {
+        let requester = Instance(work.request.id.requester);
+        let key = (requester, work.service.clone());
+        if !context.mesh.is_live(requester) {
             return self.discard(context, work);
         }
         let gate = self.gates.entry(key.clone()).or_default();
@@ -56,8 +57,8 @@ impl Workers {
             let id = work.request.id;
             if gate.fence.is_none_or(|fence| id.number <= fence) {
                 gate.held.push_front(work);
-                let service = key.1.clone();
-                return context.tell(key.0, Waiting::AskClearance { id, service });
+                let (requester, service) = key.clone();
+                return context.tell(requester, Waiting::AskClearance { id, service });
             }
             self.accept(context, work);
         }
@@ -122,8 +123,8 @@ impl Workers {
             let in_flight = worker.in_flight.iter();
             found.extend(
                 in_flight
-                    .filter(|it| it.1.service == service)
-                    .map(|it| it.0),
+                    .filter(|(_, request)| request.service == service)
+                    .map(|(id, _)| id),
             );
             if let Some(served) = worker.services.get(service) {
                 if !context.siblings(*client).is_empty() {
@@ -143,7 +144,7 @@ impl Workers {
         for key in self
             .gates
             .keys()
-            .filter(|it| it.0 == node)
+            .filter(|(requester, _)| *requester == node)
             .cloned()
             .collect::<Vec<_>>()
         {
@@ -155,13 +156,13 @@ impl Workers {
     /// Drops the requests that wait for their requester's node to let them run, if that node has
     /// gone.
     pub(super) fn close_gates(&mut self, context: &mut Context) {
-        for (key, gate) in std::mem::take(&mut self.gates) {
-            if context.mesh.is_live(key.0) {
-                self.gates.insert(key, gate);
+        for ((requester, service), gate) in std::mem::take(&mut self.gates) {
+            if context.mesh.is_live(requester) {
+                self.gates.insert((requester, service), gate);
             } else {
-                gate.held
-                    .into_iter()
-                    .for_each(|it| self.discard(context, it));
+                for work in gate.held {
+                    self.discard(context, work);
+                }
             }
         }
     }

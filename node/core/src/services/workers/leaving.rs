@@ -18,7 +18,7 @@ use crate::services::timers::SLOW_REQUEST_AFTER;
 /// Selects the workers to which a draining node stops giving requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pause {
-    /// None: the paused ones resume.
+    /// No worker is paused, and those that were paused resume.
     Nobody,
     /// Only the workers that have had a request for at least `SLOW_REQUEST_AFTER`. If a worker
     /// still has free credit, only the requests that it got since the given time count.
@@ -50,17 +50,22 @@ impl Leaving {
             .paused
             .get_mut(&client)
             .and_then(|it| it.get_mut(service));
-        paused.map(|it| *it = credit).is_some()
+        let Some(paused_credit) = paused else {
+            return false;
+        };
+
+        *paused_credit = credit;
+        true
     }
 
     /// Removes a worker from the list of those that the drain has paused, without registering it
     /// again. This applies to `service`, or to all its services if that is `None`.
     pub(super) fn forget(&mut self, client: ClientId, service: Option<&Bytes>) {
-        match self.paused.get_mut(&client).zip(service) {
-            Some((paused, service)) => {
+        match (self.paused.get_mut(&client), service) {
+            (Some(paused), Some(service)) => {
                 paused.remove(service);
             }
-            None => {
+            _ => {
                 self.paused.remove(&client);
             }
         }
@@ -144,24 +149,24 @@ impl Workers {
         needed: &BTreeSet<Bytes>,
     ) {
         let mut pausing = Vec::new();
-        let mut returning = Vec::new();
+        let mut resuming = Vec::new();
         for (client, worker) in self.pausable() {
             let due = worker
                 .services
                 .iter()
-                .filter(|it| !needed.contains(it.0))
-                .filter(|it| pause.applies(worker, it.0, context.now));
+                .filter(|(service, _)| !needed.contains(*service))
+                .filter(|(service, _)| pause.applies(worker, service, context.now));
             // Do not pause a worker while a request addressed to all workers is queued for it. No
             // other worker can take that request over, so it would fail.
-            let due = due.filter(|it| !it.1.queue.iter().any(|it| it.is_pinned));
+            let due = due.filter(|(_, served)| !served.queue.iter().any(|it| it.is_pinned));
             pausing.extend(due.map(|(service, it)| (*client, service.clone(), it.credit)));
         }
 
         for (client, services) in &self.leaving.paused {
             let due = services
                 .iter()
-                .filter(|it| pause == Pause::Nobody || needed.contains(it.0));
-            returning.extend(due.map(|(service, credit)| (*client, service.clone(), *credit)));
+                .filter(|(service, _)| pause == Pause::Nobody || needed.contains(*service));
+            resuming.extend(due.map(|(service, credit)| (*client, service.clone(), *credit)));
         }
 
         for (client, service, credit) in pausing {
@@ -173,7 +178,7 @@ impl Workers {
                 .insert(service, credit);
         }
 
-        for (client, service, credit) in returning {
+        for (client, service, credit) in resuming {
             invariant("a paused worker is not registered", || {
                 self.service(client, &service).is_none()
             });
@@ -196,7 +201,7 @@ impl Workers {
             .map(|it| &it.service)
             .collect();
         self.pausable()
-            .flat_map(|it| it.1.services.keys())
+            .flat_map(|(_, worker)| worker.services.keys())
             .chain(self.leaving.paused.values().flat_map(BTreeMap::keys))
             .filter(|service| busy.iter().all(|it| it == service))
             .cloned()

@@ -17,12 +17,11 @@ impl Workers {
     /// Each service that this node's workers offer, with the sum of their credits.
     pub(in crate::services) fn offers(&self) -> BTreeMap<Bytes, u32> {
         let mut offers = BTreeMap::new();
-        for (service, served) in self
-            .workers
-            .values()
-            .filter(|_| !self.is_retiring)
-            .flat_map(|it| &it.services)
-        {
+        if self.is_retiring {
+            return offers;
+        }
+
+        for (service, served) in self.workers.values().flat_map(|it| &it.services) {
             let credit = offers.entry(service.clone()).or_insert(0);
             *credit = MAX_CREDIT.min(*credit + served.credit);
         }
@@ -89,8 +88,12 @@ impl Workers {
         // Drop the unsent reports of freed credit for this owner. The registrations include that
         // credit, so the owner would count it twice.
         self.free.retain(|it| it.owner != owner);
+        if self.is_retiring {
+            return Message::Registrations(Vec::new());
+        }
+
         let mut registrations = Vec::new();
-        for (client, worker) in self.workers.iter_mut().filter(|_| !self.is_retiring) {
+        for (client, worker) in &mut self.workers {
             let served = worker
                 .services
                 .iter_mut()

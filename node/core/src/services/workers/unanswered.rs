@@ -69,13 +69,14 @@ impl Workers {
                 request.requester_seen = now;
             }
 
-            if age < ROUTER_CHECK_EVERY || is_serial && !is_due {
+            if age < ROUTER_CHECK_EVERY || (is_serial && !is_due) {
                 continue;
-            } else if request
+            }
+
+            let abandon_at = request
                 .until
-                .min(request.requester_seen + DEAD_REQUESTER_TIMEOUT)
-                <= now
-            {
+                .min(request.requester_seen + DEAD_REQUESTER_TIMEOUT);
+            if abandon_at <= now {
                 abandoned.push(*id);
                 continue;
             }
