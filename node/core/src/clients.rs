@@ -287,7 +287,7 @@ impl Clients {
             patterns.router.handle_client_opened(client);
         }
 
-        let mut out = || self.replies.open(client);
+        let mut open_replies = || self.replies.open(client);
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
             ClientKind::Member(group) => self.members.open(client, group),
@@ -295,25 +295,32 @@ impl Clients {
             ClientKind::Puller(queue) => {
                 queues.handle_puller_opened(client, queue, now);
             }
-            ClientKind::Dealer => services.open_dealer(client, out()),
-            ClientKind::Req => services.open_req(client, out()),
+            ClientKind::Dealer => services.open_dealer(client, open_replies()),
+            ClientKind::Req => services.open_req(client, open_replies()),
             ClientKind::Rep(service) => {
-                services.open_worker(client, out(), Socket::Rep, service, 1, now);
+                services.open_worker(client, open_replies(), Socket::Rep, service, 1, now);
             }
             ClientKind::ReconnectingRep { service, has_ids } => {
                 let socket = Socket::ReconnectingRep { has_ids };
-                services.open_worker(client, out(), socket, service, 1, now);
+                services.open_worker(client, open_replies(), socket, service, 1, now);
             }
             ClientKind::Requester { service, errors } => {
-                services.open_requester(client, out(), service, errors);
+                services.open_requester(client, open_replies(), service, errors);
             }
             ClientKind::DialedRouter {
                 service,
                 credit,
                 worker,
-            } => services.open_worker(client, out(), Socket::Dialed(worker), service, credit, now),
+            } => services.open_worker(
+                client,
+                open_replies(),
+                Socket::Dialed(worker),
+                service,
+                credit,
+                now,
+            ),
             ClientKind::Router { service, credit } => {
-                services.open_worker(client, out(), Socket::Router, service, credit, now);
+                services.open_worker(client, open_replies(), Socket::Router, service, credit, now);
             }
         }
 
@@ -383,10 +390,10 @@ impl Clients {
         match self.kinds.get(&client) {
             Some(ClientKind::Publisher) => {
                 let mut spans = rights.permitted(context, client, Right::Publish, chunk, spans);
-                if context
+                let has_refused = context
                     .protection
-                    .filter(&patterns.router, chunk, &mut spans)
-                {
+                    .filter(&patterns.router, chunk, &mut spans);
+                if has_refused {
                     context
                         .outputs
                         .push_back(Output::Dropped(client, REFUSAL.into()));

@@ -311,29 +311,31 @@ fn connection(message: &Parts<'_>) -> Result<Command, Wrong> {
         (b"$zmesh.resume", Some(queue), 2) => Ok(Command::Resume { queue }),
         _ => Err(
             "the formats are [$zmesh.notices], [$zmesh.resume, queue] and [$zmesh.sync, id], with \
-             an id of at most 255 bytes"
+             an id of at max 255 bytes"
                 .into(),
         ),
     }
 }
 
 fn publish(message: &Parts<'_>) -> Result<Command, Wrong> {
-    let (format, at) = match message.first() {
-        PUBLISH => ("[$zmesh.publish, id, topic, frames…]", 2),
-        _ => ("[$zmesh.publish-keyed, id, key, topic, frames…]", 3),
+    let is_keyed = message.first() != PUBLISH;
+    let (format, topic_at) = if is_keyed {
+        ("[$zmesh.publish-keyed, id, key, topic, frames…]", 3)
+    } else {
+        ("[$zmesh.publish, id, topic, frames…]", 2)
     };
     let Some(id) = message.get(1).filter(is_id) else {
         return Err(format!("the format is {format}, with an id of 1 to 255 bytes").into());
     };
 
     let id = Bytes::copy_from_slice(&id);
-    let key = message.get(2).filter(|_| at == 3);
-    let text = match message.get(at) {
+    let key = if is_keyed { message.get(2) } else { None };
+    let text = match message.get(topic_at) {
         None => format!("the format is {format}: the topic is missing"),
         Some(topic) if is_reserved(&topic) => RESERVED_RULE.into(),
-        Some(_) if !key.as_ref().is_none_or(is_id) => KEY_RULE.into(),
+        Some(_) if key.as_ref().is_some_and(|key| !is_id(key)) => KEY_RULE.into(),
         Some(topic) => {
-            let rest = message.from(at + 1);
+            let rest = message.from(topic_at + 1);
             return Ok(Command::Publish {
                 id,
                 key,
@@ -385,7 +387,7 @@ fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
 /// Turns the `$zmesh.subscribe` of a serial consumer into that of a sticky one.
 pub(crate) fn without_serial(command: Bytes) -> Bytes {
     let parts: Vec<_> = frames(&command, 0..command.len())
-        .map(|it| &command[it.1])
+        .map(|(_, body)| &command[body])
         .collect();
     match parts[..] {
         [verb, prefix, group, credit, SERIAL] => {
@@ -466,8 +468,8 @@ fn reason(text: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&text[..text.len().min(MAX_REASON_BYTES)])
 }
 
-/// Parses a decimal number from 1 to `most`.
-fn number(frame: &[u8], most: u32) -> Option<u32> {
+/// Parses a decimal number from 1 to `max`.
+fn number(frame: &[u8], max: u32) -> Option<u32> {
     let number = std::str::from_utf8(frame).ok()?.parse().ok()?;
-    (1..=most).contains(&number).then_some(number)
+    (1..=max).contains(&number).then_some(number)
 }

@@ -62,14 +62,14 @@ pub enum Input {
     Ping,
     /// The client has answered PINGs.
     Pongs {
-        /// How many.
+        /// The number of PONGs.
         count: usize,
         /// The highest number that any of them repeats.
         number: Option<u64>,
     },
     /// The client subscribes.
     Subscribed {
-        /// Whether it thereby takes a name for failover.
+        /// Whether the subscription gives the client a name for failover.
         is_name: bool,
     },
     /// A publisher has said that its program gets notices over another connection.
@@ -94,7 +94,7 @@ pub enum Output {
     Cork,
     /// Write neither the last queued byte, nor what is queued later.
     HoldLastByte,
-    /// Write them now.
+    /// Write the bytes that [`Output::HoldLastByte`] has held back.
     ReleaseLastByte,
     /// Let all further writes of the client fail.
     RefuseWrites,
@@ -192,7 +192,7 @@ impl Connection {
             }
             Input::Heard => self.heartbeats.note_heard(),
             Input::Received { has_messages } => {
-                if let Some(caller) = caller.filter(|_| has_messages) {
+                if has_messages && let Some(caller) = caller {
                     caller.note_request(context.now);
                 }
                 self.heartbeats.set_stalled(context, false);
@@ -270,7 +270,7 @@ impl Connection {
         self.client.is_half_closed()
     }
 
-    /// Whether it is a plain requester that can get no further reply.
+    /// Whether the client is a plain requester that can get no further reply.
     pub fn is_dismissed_caller(&self) -> bool {
         self.is_half_closed() && self.caller.is_some()
     }

@@ -187,11 +187,11 @@ impl Patterns {
         let mut request = || services.take_message(peer).map(Carried::Request);
         let mut task = || queues.take_message(peer).map(Carried::Queue);
         let mut value = || values.take_message(peer).map(Carried::Values);
-        let first = a_few(&mut turn.requests, &mut request);
-        if let Some(first) = first.or_else(|| a_few(&mut turn.tasks, &mut task)) {
+        let first = take_ahead(&mut turn.requests, &mut request);
+        if let Some(first) = first.or_else(|| take_ahead(&mut turn.tasks, &mut task)) {
             return context.number(peer, first);
         }
-        if let Some(value) = a_few(&mut turn.values, &mut value) {
+        if let Some(value) = take_ahead(&mut turn.values, &mut value) {
             return context.number(peer, value);
         }
         if let Some(published) = router.take_message(&mut context.sessions, peer) {
@@ -231,11 +231,13 @@ impl Patterns {
     }
 }
 
-fn a_few(gone: &mut usize, next: &mut impl FnMut() -> Option<Carried>) -> Option<Carried> {
-    if *gone >= AHEAD {
+/// Takes a pattern's next message, unless the pattern has had its turn in this write: it has sent
+/// [`AHEAD`] messages, or has run out of them.
+fn take_ahead(sent: &mut usize, next: &mut impl FnMut() -> Option<Carried>) -> Option<Carried> {
+    if *sent >= AHEAD {
         return None;
     }
     let message = next();
-    *gone = if message.is_some() { *gone + 1 } else { AHEAD };
+    *sent = if message.is_some() { *sent + 1 } else { AHEAD };
     message
 }

@@ -32,7 +32,7 @@ use crate::wire::rules::{FormerRules, MemberRules, Positions, RuleNotes, Setting
 
 /// The maximum number of absent members whose rules are remembered. All these rules are sent to a
 /// peer whenever a session to it begins.
-const MOST_ABSENT: usize = 64;
+const MAX_ABSENT: usize = 64;
 
 /// When a member goes away, its rules are forwarded to all peers. Of the members that have the same
 /// rules, only this many of the oldest forward them. If all did, the number of messages would grow
@@ -149,7 +149,8 @@ impl MeshRules {
     /// The peers to which rules have yet to be sent.
     pub(crate) fn waiting_peers(&self) -> impl Iterator<Item = Instance> {
         let due = self.due.iter();
-        due.filter_map(|(peer, due)| (due.own || !due.others.is_empty()).then_some(*peer))
+        due.filter(|(_, due)| due.own || !due.others.is_empty())
+            .map(|(peer, _)| *peer)
     }
 
     /// Replaces this node's own rules. If they have changed, schedules them for all peers, and
@@ -168,7 +169,7 @@ impl MeshRules {
     /// gossip raises it if an earlier process of this member had a higher one.
     pub(crate) fn handle_record(&mut self, record: &[u8]) {
         if let Ok(me) = Member::decode(record)
-            && (me.id.0, me.epoch) != (self.own.id, self.own.version.epoch)
+            && (me.id.0 != self.own.id || me.epoch != self.own.version.epoch)
         {
             self.own.id = me.id.0;
             self.own.name = me.name;
@@ -228,7 +229,8 @@ impl MeshRules {
 
         // Send this node's own rules last. If this node has dropped a rule, the peer then already
         // knows which other members still have it, and does not treat the rule as removed.
-        if due.others.is_empty() && std::mem::take(&mut due.own) {
+        if due.others.is_empty() && due.own {
+            due.own = false;
             members.push(self.own.clone());
             let own = self.own_flags.positions(&self.own.settings.topics);
             notes.positions.push(own);
@@ -251,7 +253,7 @@ impl MeshRules {
         is_present: impl Fn(Instance) -> bool,
         now: Time,
     ) -> bool {
-        let mut news = Vec::new();
+        let mut updated = Vec::new();
         let mut needs_merge = !notes.former.is_empty();
         for former in notes.former.0 {
             self.former.note(former, now);
@@ -266,14 +268,17 @@ impl MeshRules {
             // Skip rules that are already known, unless their own member now sends them with other
             // flags, such as `when-full`. The known copy may have come through a node that does not
             // know all flags.
-            let lacks = |it: &Known| it.rules == known.rules && it.flags != known.flags;
-            if !(is_new || instance == from && self.others.get(&id).is_some_and(lacks)) {
+            let has_other_flags =
+                |old: &Known| old.rules == known.rules && old.flags != known.flags;
+            let must_store =
+                is_new || (instance == from && self.others.get(&id).is_some_and(has_other_flags));
+            if !must_store {
                 continue;
             }
 
             let matters = |it: &Known| it.differs_from(&self.own) || it.flags != self.own_flags;
             let differs = known.differs_from(&self.own);
-            news.push((id, differs && instance == from));
+            updated.push((id, differs && instance == from));
             needs_merge |= matters(&known) || self.others.get(&id).is_some_and(matters);
             self.others.insert(id, known);
             needs_merge |= self.limit_absent();
@@ -284,8 +289,8 @@ impl MeshRules {
         // Forward the new rules to all peers, because a peer must know a `keep` rule before it gets
         // last values. So that rules cannot circulate, do so only if they have changed the merged
         // rules, or if they are the sender's own and differ from this node's.
-        news.retain(|(_, is_first_hand)| *is_first_hand || has_changed);
-        for (id, _) in news {
+        updated.retain(|(_, is_first_hand)| *is_first_hand || has_changed);
+        for (id, _) in updated {
             self.relay(id);
         }
         has_changed
@@ -333,11 +338,18 @@ impl MeshRules {
         for known in self.others.values_mut() {
             let instance = known.rules.version.instance;
             let is_present = is_present(instance) || self.gossiping.contains(&instance);
-            if is_present == known.until.is_some() {
-                known.until = (!is_present).then_some(now + RULES_REMEMBERED_FOR);
-                gone.extend(known.until.map(|_| known.rules.id));
-                self.changes += 1;
+            let was_present = known.until.is_none();
+            if is_present == was_present {
+                continue;
             }
+
+            if is_present {
+                known.until = None;
+            } else {
+                known.until = Some(now + RULES_REMEMBERED_FOR);
+                gone.push(known.rules.id);
+            }
+            self.changes += 1;
         }
 
         // Forward the rules of members that have just gone to all peers, because a newly joined
@@ -349,10 +361,11 @@ impl MeshRules {
         }
 
         let count = self.others.len();
-        let counts = |known: &Known| known.until.is_none_or(|until| now < until);
-        self.others.retain(|_, known| counts(known));
+        self.others
+            .retain(|_, known| known.until.is_none_or(|until| now < until));
         self.limit_absent();
-        (self.others.len() < count || self.former.has_expired(now)) && self.merge(now)
+        let needs_merge = self.others.len() < count || self.former.has_expired(now);
+        needs_merge && self.merge(now)
     }
 
     fn is_among_oldest(&self) -> bool {
@@ -365,11 +378,13 @@ impl MeshRules {
 
     fn relay(&mut self, id: Id) {
         if self.others.contains_key(&id) {
-            self.due.values_mut().for_each(|it| it.others.extend([id]));
+            for due in self.due.values_mut() {
+                due.others.insert(id);
+            }
         }
     }
 
-    /// Forgets the rules of absent members until at most [`MOST_ABSENT`] remain. Members go first
+    /// Forgets the rules of absent members until at most [`MAX_ABSENT`] remain. Members go first
     /// if they have no topic rules, or the same as another absent member. Among equals, the longest
     /// absent goes first. Returns whether any rules were forgotten.
     fn limit_absent(&mut self) -> bool {
@@ -380,14 +395,16 @@ impl MeshRules {
                 let alike = absent.clone().filter(|it| !it.differs_from(&known.rules));
                 !known.rules.settings.topics.is_empty() && alike.count() == 1
             };
-            let is_over = absent.clone().count() > MOST_ABSENT;
-            let excess = absent.clone().filter(|_| is_over);
-            let Some(least) = excess.min_by_key(|it| (is_unique(it), it.until)) else {
-                return self.others.len() < count;
+            if absent.clone().count() <= MAX_ABSENT {
+                break;
+            }
+            let Some(evicted) = absent.clone().min_by_key(|it| (is_unique(it), it.until)) else {
+                break;
             };
-            let id = least.rules.id;
+            let id = evicted.rules.id;
             self.others.remove(&id);
         }
+        self.others.len() < count
     }
 
     /// Merges the topic rules of all members again. Returns whether the result has changed.
@@ -416,7 +433,9 @@ impl MeshRules {
         let topics = before.iter().map(Topic::of).collect();
         self.former.note(FormerRules { topics, age_ms: 0 }, now);
         let applied = self.former.apply(&self.merged, &self.applied, now);
-        std::mem::replace(&mut self.applied, applied) != self.applied || before != self.merged
+        let has_changed = applied != self.applied || before != self.merged;
+        self.applied = applied;
+        has_changed
     }
 }
 

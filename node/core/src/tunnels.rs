@@ -88,10 +88,15 @@ impl<'a> Tunnels<'a> {
     /// Opens a connection through the named tunnel, for a client program that has connected to this
     /// node. Returns `None` if no node serves that tunnel.
     pub fn open(&mut self, name: &str, fingerprint: String) -> Option<TunnelId> {
-        let peer = self.server_of(name).filter(|it| self.check_sessions(*it))?;
+        let peer = self.server_of(name)?;
+        if !self.check_sessions(peer) {
+            return None;
+        }
+
         self.state.last_end = self.state.last_end.next_connection();
         let id = TunnelId(peer, self.state.last_end);
-        let connection = Connection::new(name.into(), peer, true);
+        let is_pending = true;
+        let connection = Connection::new(name.into(), peer, is_pending);
         self.state.connections.insert(id, connection);
         self.post(id, |to| Message::Open(to, name.into(), fingerprint));
         Some(id)
@@ -136,8 +141,9 @@ impl<'a> Tunnels<'a> {
     /// How much the driver can read and write for a connection. [`Output::Tunnel`] follows when
     /// this changes.
     pub fn status(&mut self, id: TunnelId) -> Option<TunnelStatus> {
-        let outbox = self.state.outboxes.get(&id.0);
-        let is_waiting = outbox.is_some_and(|it| it.has_data_of(id.1.opposite()));
+        let TunnelId(peer, end) = id;
+        let outbox = self.state.outboxes.get(&peer);
+        let is_waiting = outbox.is_some_and(|it| it.has_data_of(end.opposite()));
         Some(self.state.connections.get_mut(&id)?.status(is_waiting))
     }
 
@@ -177,8 +183,9 @@ impl<'a> Tunnels<'a> {
     /// Closes a tunnel connection at both nodes. Each node still passes the bytes that it has
     /// already received to its local program.
     pub fn close(&mut self, id: TunnelId, error: Option<&str>) {
-        let connection = self.state.connections.get_mut(&id);
-        if connection.is_some_and(|it| it.close(error)) {
+        if let Some(connection) = self.state.connections.get_mut(&id)
+            && connection.close(error)
+        {
             self.context.outputs.push_back(Output::Tunnel(id));
             self.post(id, |to| Message::Close(to, error.map(String::from)));
         }
@@ -210,10 +217,11 @@ impl<'a> Tunnels<'a> {
     /// Updates the tunnels' congestion window after an ack from a peer. Notifies the driver if more
     /// tunnel data can now be sent to that peer.
     pub(crate) fn handle_ack(&mut self, peer: Instance) {
-        let outbox = self.state.outboxes.get_mut(&peer);
-        if outbox.is_some_and(|outbox| {
-            outbox.handle_ack(self.context.sessions.unacked_by(peer), self.context.now)
-        }) {
+        let Some(outbox) = self.state.outboxes.get_mut(&peer) else {
+            return;
+        };
+        let unacked = self.context.sessions.unacked_by(peer);
+        if outbox.handle_ack(unacked, self.context.now) {
             self.context.outputs.push_back(Output::Link(peer));
         }
     }
@@ -242,7 +250,8 @@ impl<'a> Tunnels<'a> {
         if self.server_of(&name) != Some(me) {
             return self.post(id, |to| Message::Close(to, Some(MOVED.into())));
         }
-        let connection = Connection::new(name.clone(), me, false);
+        let is_pending = false;
+        let connection = Connection::new(name.clone(), me, is_pending);
         self.state.connections.insert(id, connection);
         self.context
             .outputs
@@ -264,13 +273,8 @@ impl<'a> Tunnels<'a> {
         };
         if has_ended {
             let ids = TunnelId(peer, TunnelEnd::MIN)..=TunnelId(peer, TunnelEnd::MAX);
-            for id in self
-                .state
-                .connections
-                .range(ids)
-                .map(|(id, _)| *id)
-                .collect::<Vec<_>>()
-            {
+            let lost = self.state.connections.range(ids).map(|(id, _)| *id);
+            for id in lost.collect::<Vec<_>>() {
                 self.close(id, Some(LOST));
             }
         }
@@ -324,7 +328,13 @@ impl State {
     /// Whether a drain need not wait for tunnel connections. It waits for them only after this node
     /// has withdrawn as an owner, so that they do not delay the hand-off of its data.
     pub(crate) fn is_drained(&self, mesh: &Mesh) -> bool {
-        let mut awaited = self.outboxes.iter().filter(|it| mesh.is_awaited(*it.0));
-        !self.is_withdrawn || self.connections.is_empty() && awaited.all(|it| it.1.is_empty())
+        if !self.is_withdrawn {
+            return true;
+        }
+        let mut awaited = self
+            .outboxes
+            .iter()
+            .filter(|(peer, _)| mesh.is_awaited(**peer));
+        self.connections.is_empty() && awaited.all(|(_, outbox)| outbox.is_empty())
     }
 }

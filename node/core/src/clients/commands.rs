@@ -43,8 +43,8 @@ impl Clients {
                     self.pacing.note_write(client, now);
                     pushes.push(push);
                 }
-                Some(Accepted::Cancel(id, it)) => {
-                    queues.handle_cancel(client, id, it.queue, it.task, now);
+                Some(Accepted::Cancel(id, cancel)) => {
+                    queues.handle_cancel(client, id, cancel.queue, cancel.task, now);
                 }
                 None => {}
             }

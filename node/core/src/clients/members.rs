@@ -22,13 +22,13 @@ pub(crate) struct Members(BTreeMap<ClientId, Member>);
 /// The subscriptions of one SUB socket that gets its messages through a group. The group has a work
 /// queue for each prefix.
 ///
-/// Invariant: for each queue, `joined` counts the subscriptions in `asked` that need it.
+/// Invariant: for each queue, `joined` counts the subscriptions in `requested` that need it.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     group: Bytes,
     /// For each subscribed prefix, the names of the group's queues that serve it. There are several
     /// queues if the client's rights narrow the prefix to several longer ones.
-    asked: BTreeMap<Vec<u8>, Vec<Bytes>>,
+    requested: BTreeMap<Vec<u8>, Vec<Bytes>>,
     joined: BTreeMap<Bytes, usize>,
 }
 
@@ -70,15 +70,15 @@ impl Member {
             .filter(|it| !is_reserved(it))
             .map(|it| groups::name(&self.group, it))
             .collect();
-        if names.is_empty() || self.asked.contains_key(prefix) {
+        if names.is_empty() || self.requested.contains_key(prefix) {
             return Ok(Vec::new());
         } else if names.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
             return Err(SubscribeError::TooLong);
-        } else if self.asked.len().max(self.joined.len()) + names.len() > MAX_PREFIXES {
+        } else if self.requested.len().max(self.joined.len()) + names.len() > MAX_PREFIXES {
             return Err(SubscribeError::TooMany);
         }
 
-        self.asked.insert(prefix.into(), names.clone());
+        self.requested.insert(prefix.into(), names.clone());
         names.retain(|name| {
             let count = self.joined.entry(name.clone()).or_default();
             *count += 1;
@@ -90,7 +90,7 @@ impl Member {
     /// Removes the subscription to `prefix`. Returns the group's queues that the client must leave,
     /// because none of its other subscriptions needs them.
     pub(crate) fn unsubscribe(&mut self, prefix: &[u8]) -> Vec<Bytes> {
-        let mut names = self.asked.remove(prefix).unwrap_or_default();
+        let mut names = self.requested.remove(prefix).unwrap_or_default();
         names.retain(|name| match self.joined.get_mut(name) {
             Some(count @ 2..) => {
                 *count -= 1;
@@ -100,7 +100,7 @@ impl Member {
         });
         invariant(
             "a member without subscriptions has left all its queues",
-            || self.asked.is_empty() == self.joined.is_empty(),
+            || self.requested.is_empty() == self.joined.is_empty(),
         );
         names
     }

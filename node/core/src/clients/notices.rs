@@ -60,15 +60,15 @@ pub(crate) struct Notices {
     is_withdrawn: bool,
     /// The clients that have asked for notices, each with the state of this node that was last
     /// announced to it.
-    told: BTreeMap<ClientId, State>,
+    announced: BTreeMap<ClientId, State>,
     /// The ids of the unanswered `$zmesh.sync` commands of each client.
     syncs: BTreeMap<ClientId, Vec<Bytes>>,
 }
 
 impl Notices {
     pub(crate) fn handle_request(&mut self, replies: &mut Replies, client: ClientId) {
-        let told = self.told.entry(client).or_insert(self.state);
-        replies.send(client, &Address::NONE, &[NOTICE, told.name()]);
+        let announced = self.announced.entry(client).or_insert(self.state);
+        replies.send(client, &Address::NONE, &[NOTICE, announced.name()]);
     }
 
     /// Queues a client's `$zmesh.sync` command, or refuses it if too many are unanswered. Returns
@@ -91,7 +91,7 @@ impl Notices {
     }
 
     pub(crate) fn handle_closed(&mut self, client: ClientId) {
-        self.told.remove(&client);
+        self.announced.remove(&client);
         self.syncs.remove(&client);
     }
 
@@ -107,13 +107,11 @@ impl Notices {
     pub(crate) fn handle_mesh(&mut self, replies: &mut Replies, mesh: &Mesh) {
         let lacks_disk = self.is_disk_failing && !mesh.has_successor();
         let is_cut_off = mesh.own_standby() == Some(Standby::Unreachable);
-        match (
-            self.state,
-            is_cut_off || lacks_disk || mesh.awaits_replica(),
-        ) {
-            (State::Leaving, _) => {}
-            (_, true) => self.change(replies, State::Unreachable),
-            (_, false) => self.change(replies, State::Ready),
+        let is_unreachable = is_cut_off || lacks_disk || mesh.awaits_replica();
+        match self.state {
+            State::Leaving => {}
+            _ if is_unreachable => self.change(replies, State::Unreachable),
+            _ => self.change(replies, State::Ready),
         }
     }
 
@@ -129,17 +127,18 @@ impl Notices {
         invariant("a leaving node never announces another state", || {
             self.state != State::Leaving || state == State::Leaving
         });
-        if std::mem::replace(&mut self.state, state) == state {
+        if self.state == state {
             return;
         }
-        for (client, told) in &mut self.told {
-            *told = state;
+        self.state = state;
+        for (client, announced) in &mut self.announced {
+            *announced = state;
             replies.send(*client, &Address::NONE, &[NOTICE, state.name()]);
         }
     }
 
     pub(crate) fn has_asked(&self, client: ClientId) -> bool {
-        self.told.contains_key(&client)
+        self.announced.contains_key(&client)
     }
 
     pub(crate) fn take_synced(&mut self, services: &Services, client: ClientId) -> Option<Bytes> {
@@ -152,7 +151,7 @@ impl Notices {
     }
 
     pub(crate) fn is_closing(&self, client: ClientId) -> bool {
-        self.is_withdrawn && self.told.get(&client) == Some(&State::Leaving)
+        self.is_withdrawn && self.announced.get(&client) == Some(&State::Leaving)
     }
 
     pub(crate) fn close(&mut self, client: ClientId) -> Bytes {
@@ -160,7 +159,7 @@ impl Notices {
             "the notice closed follows leaving and the withdrawal",
             || self.is_closing(client),
         );
-        self.told.insert(client, State::Closed);
+        self.announced.insert(client, State::Closed);
         message(&[NOTICE, State::Closed.name()]).into()
     }
 }

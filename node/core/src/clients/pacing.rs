@@ -6,20 +6,20 @@
 
 use std::collections::BTreeMap;
 
-use super::timers::{KEY_ROOM_LASTS, MOST_WORKER_PAUSE, MOST_WRITE_DEBT, WRITE_CREDIT};
+use super::timers::{KEY_ROOM_LASTS, MAX_WORKER_PAUSE, MAX_WRITE_DEBT, WRITE_CREDIT};
 use crate::memory::KEY_BYTES;
 use crate::mesh::{ClientId, Mesh, Time};
 use crate::pubsub::Router;
 
 const KEY_RATE: &str = "key-rate ";
 
-/// Writes are slowed from the first percentage of the keys' budget on, until the second is reached.
-/// The gap keeps announcements rare.
+/// Writes are slowed once the keys take more than the first percentage of their budget, until they
+/// fall to the second. The gap keeps announcements rare.
 const SLOW_FROM_PERCENT: usize = 75;
 const SLOW_UNTIL_PERCENT: usize = 70;
 
 /// The fewest keys a second that a member announces, so that writes never stop.
-const LEAST_RATE: u32 = 64;
+const MIN_RATE: u32 = 64;
 
 /// Invariant: a client is paused exactly while its writes are more than [`WRITE_CREDIT`] ahead of
 /// its share of the rate, as of the last write or review.
@@ -64,7 +64,7 @@ impl Pacing {
             return;
         };
         let due = (*self.due.entry(client).or_insert(now)).max(now);
-        let due = (due + interval * self.due.len() as u32).min(now + MOST_WRITE_DEBT);
+        let due = (due + interval * self.due.len() as u32).min(now + MAX_WRITE_DEBT);
         self.due.insert(client, due);
         if due > now + WRITE_CREDIT {
             self.paused.insert(client, Pause::Since(now));
@@ -78,7 +78,7 @@ impl Pacing {
             return Time::ZERO;
         };
         let due = self.single_due.max(now) + interval * (self.due.len() as u32 + 1);
-        self.single_due = due.min(now + MOST_WRITE_DEBT);
+        self.single_due = due.min(now + MAX_WRITE_DEBT);
         self.single_due.saturating_sub(now + WRITE_CREDIT)
     }
 
@@ -92,8 +92,8 @@ impl Pacing {
         let rate = (bytes > budget / 100 * percent).then(|| {
             let free = budget.saturating_sub(bytes) / KEY_BYTES;
             let rate = free as u64 / KEY_ROOM_LASTS.as_secs();
-            let rate = u32::try_from(rate).unwrap_or(u32::MAX).max(LEAST_RATE);
-            // A power of two changes rarely.
+            let rate = u32::try_from(rate).unwrap_or(u32::MAX).max(MIN_RATE);
+            // Round down to a power of two, so that the announced rate changes rarely.
             1u32 << rate.ilog2()
         });
         if rate == self.announced {
@@ -124,13 +124,13 @@ impl Pacing {
             .chain(self.announced)
             .min();
         let nodes = mesh.live().len() as u64 + 1;
-        self.interval = rate.map(|it| Time::from_secs(nodes) / it.max(LEAST_RATE));
+        self.interval = rate.map(|it| Time::from_secs(nodes) / it.max(MIN_RATE));
 
         self.due.retain(|_, due| rate.is_some() && *due > now);
         let mut resumed = Vec::new();
         self.paused.retain(|client, pause| {
             let may_write = self.due.get(client) <= Some(&(now + WRITE_CREDIT));
-            let is_long = matches!(*pause, Pause::Since(at) if now >= at + MOST_WORKER_PAUSE);
+            let is_long = matches!(*pause, Pause::Since(at) if now >= at + MAX_WORKER_PAUSE);
             if may_write || is_long {
                 *pause = Pause::Long;
                 resumed.push(*client);

@@ -40,28 +40,35 @@ impl Enveloped {
         let (address, content) = Address::take(chunk, span);
         let mut all = frames(chunk, content.range());
         let mut next = || all.next().map(|(start, body)| (start, &chunk[body]));
-        let mut frame = next()?;
+        let (mut start, mut frame) = next()?;
         let mut skipped = 0;
-        if !command::is_queue_command(frame.1) {
+        if !command::is_queue_command(frame) {
             // The first frame is no push or cancel command, so look for one behind an envelope.
             // That is an empty frame, before which a REQ socket may put a request number.
             let may_be_req = is_req || !address.is_empty();
-            if !frame.1.is_empty() && frame.1.len() <= MAX_NAME_BYTES && may_be_req {
-                frame = next()?;
+            if !frame.is_empty() && frame.len() <= MAX_NAME_BYTES && may_be_req {
+                (_, frame) = next()?;
                 skipped = 1;
             }
-            frame = frame.1.is_empty().then(next)??;
+            if !frame.is_empty() {
+                return None;
+            }
+            (start, frame) = next()?;
             skipped += 1;
         }
 
-        command::is_queue_command(frame.1).then(|| {
-            let mut message = Parts::of(chunk, &content);
-            (0..skipped).for_each(|_| message.skip());
-            Self {
-                address,
-                envelope: Bytes::copy_from_slice(&chunk[span.range().start..frame.0]),
-                command: QueueCommand::parse(&message),
-            }
+        if !command::is_queue_command(frame) {
+            return None;
+        }
+
+        let mut message = Parts::of(chunk, &content);
+        for _ in 0..skipped {
+            message.skip();
+        }
+        Some(Self {
+            address,
+            envelope: Bytes::copy_from_slice(&chunk[span.range().start..start]),
+            command: QueueCommand::parse(&message),
         })
     }
 
@@ -121,7 +128,9 @@ impl Enveloped {
 
     /// Answers a command that exceeds the size limits with the error `text`.
     pub(crate) fn refuse_excess(self, replies: &mut Replies, client: ClientId, text: &str) {
-        let id = self.command.map_or_else(|it| it.id, |it| it.0);
+        let id = match self.command {
+            Ok((id, _)) | Err(Wrong { id, .. }) => id,
+        };
         let envelope = self.envelope;
         let id = PushId { envelope, id };
         refuse_push(replies, client, &id, "bad_request", text);

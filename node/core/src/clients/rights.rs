@@ -24,7 +24,7 @@ use crate::wire::keys;
 
 /// How many refused subscriptions of a client are remembered, to report them when it subscribes to
 /// `$zmesh.denied`.
-const MOST_REFUSED: usize = 100;
+const MAX_REFUSED: usize = 100;
 
 /// A message is deduplicated by a hash that includes its sender's routing id. If it has an
 /// idempotency key, this prefix and the name of the topic or queue are hashed instead of the
@@ -92,14 +92,14 @@ impl Rights {
         rule: Option<Arc<ClientRule>>,
     ) {
         let router = &mut patterns.router;
-        let held = router.subscriptions_of(client);
-        let (asked, unreported, old) = match self.restricted.remove(&client) {
-            Some(before) => (before.asked, before.refused, Some(before.rule)),
-            None => (held.clone(), Vec::new(), None),
+        let active = router.subscriptions_of(client);
+        let (requested, unreported, old) = match self.restricted.remove(&client) {
+            Some(before) => (before.requested, before.refused, Some(before.rule)),
+            None => (active.clone(), Vec::new(), None),
         };
         let wanted: BTreeSet<Vec<u8>> = match &rule {
-            None => asked.clone(),
-            Some(rule) => asked.iter().flat_map(|it| rule.narrowed(it)).collect(),
+            None => requested.clone(),
+            Some(rule) => requested.iter().flat_map(|it| rule.narrowed(it)).collect(),
         };
         patterns.services.handle_client_rule(client, rule.clone());
 
@@ -107,37 +107,37 @@ impl Rights {
         router.handle_share(client, name);
         patterns.queues.pushes_mut().set_name(client, name);
         if let Some(rule) = rule {
-            let shrinks = |asked: &&Vec<u8>| {
+            let shrinks = |requested: &&Vec<u8>| {
                 let before = match &old {
-                    Some(old) => old.narrowed(asked),
-                    None => vec![asked.to_vec()],
+                    Some(old) => old.narrowed(requested),
+                    None => vec![requested.to_vec()],
                 };
-                let now = rule.narrowed(asked);
-                let stays = |it: &Vec<u8>| now.iter().any(|now| it.starts_with(now));
+                let after = rule.narrowed(requested);
+                let stays = |prefix: &Vec<u8>| after.iter().any(|it| prefix.starts_with(it));
                 !before.iter().all(stays)
             };
 
-            let shrunk: Vec<Vec<u8>> = asked.iter().filter(shrinks).cloned().collect();
+            let shrunk: Vec<Vec<u8>> = requested.iter().filter(shrinks).cloned().collect();
             for prefix in &shrunk {
                 note_denied(context, client, Right::Subscribe, prefix);
             }
 
-            let missing = asked.difference(&wanted);
+            let missing = requested.difference(&wanted);
             let refused = missing.filter(|it| shrunk.contains(it) || unreported.contains(it));
             let restricted = Restricted {
-                refused: refused.take(MOST_REFUSED).cloned().collect(),
+                refused: refused.take(MAX_REFUSED).cloned().collect(),
                 scope: Scope::of(&rule, Right::Work).map(Arc::new),
                 rule,
-                asked_bytes: asked.iter().map(Vec::len).sum(),
-                asked,
+                requested_bytes: requested.iter().map(Vec::len).sum(),
+                requested,
             };
             self.restricted.insert(client, restricted);
         }
 
-        for prefix in held.difference(&wanted) {
+        for prefix in active.difference(&wanted) {
             router.handle_unsubscribe(client, prefix);
         }
-        for prefix in wanted.difference(&held) {
+        for prefix in wanted.difference(&active) {
             // Subscribe to the newly permitted prefix. Ignore the error if the client has too many
             // subscriptions: it did not get these messages before either, so it loses nothing.
             let _ = router.handle_subscribe(client, prefix, context.now);
@@ -155,11 +155,11 @@ impl Rights {
         name: &[u8],
     ) -> bool {
         let restricted = self.restricted.get(&client);
-        let may = restricted.is_none_or(|it| it.rule.allows(right, name));
-        if !may {
+        let is_allowed = restricted.is_none_or(|it| it.rule.allows(right, name));
+        if !is_allowed {
             note_denied(context, client, right, name);
         }
-        may
+        is_allowed
     }
 
     /// The prefixes that a client may subscribe to when it asks for `prefix`: that prefix itself,
@@ -195,18 +195,18 @@ impl Rights {
             return Err(SubscribeError::TooLong);
         }
 
-        if !restricted.asked.contains(prefix) {
-            let bytes = restricted.asked_bytes + prefix.len();
-            if !limits.allow_prefixes(restricted.asked.len() + 1, bytes) {
+        if !restricted.requested.contains(prefix) {
+            let bytes = restricted.requested_bytes + prefix.len();
+            if !limits.allow_prefixes(restricted.requested.len() + 1, bytes) {
                 return Err(SubscribeError::TooMany);
             }
-            restricted.asked.insert(prefix.to_vec());
-            restricted.asked_bytes = bytes;
+            restricted.requested.insert(prefix.to_vec());
+            restricted.requested_bytes = bytes;
         }
 
         let allowed = restricted.rule.narrowed(prefix);
         let is_whole = allowed.iter().any(|it| it == prefix);
-        if !is_whole && restricted.refused.len() < MOST_REFUSED {
+        if !is_whole && restricted.refused.len() < MAX_REFUSED {
             restricted.refused.push(prefix.to_vec());
         }
         for prefix in &allowed {
@@ -222,13 +222,13 @@ impl Rights {
     /// Tells a client which of its subscriptions were wholly or partly denied. Does nothing until
     /// the client subscribes to `$zmesh.denied`.
     fn notify_refused(&mut self, context: &Context, router: &mut Router, client: ClientId) {
-        let restricted = self
-            .restricted
-            .get_mut(&client)
-            .filter(|it| !it.refused.is_empty() && it.wants_refused());
-        let Some(restricted) = restricted else {
+        let Some(restricted) = self.restricted.get_mut(&client) else {
             return;
         };
+        if restricted.refused.is_empty() || !restricted.wants_refused() {
+            return;
+        }
+
         for prefix in std::mem::take(&mut restricted.refused) {
             let allowed = restricted.rule.narrowed(&prefix);
             router.notify_denied(client, &prefix, &allowed, context.now);
@@ -241,10 +241,10 @@ impl Rights {
         let Some(restricted) = self.restricted.get_mut(&client) else {
             return router.handle_unsubscribe(client, prefix);
         };
-        if !restricted.asked.remove(prefix) {
+        if !restricted.requested.remove(prefix) {
             return;
         }
-        restricted.asked_bytes -= prefix.len();
+        restricted.requested_bytes -= prefix.len();
         let mut gone = restricted.rule.narrowed(prefix);
         gone.retain(|it| !restricted.wants(it));
         for prefix in gone {
@@ -303,11 +303,11 @@ impl Clients {
             | Command::Failed { id, .. }
             | Command::Retry { id, .. }
             | Command::Reject { id, .. } => {
-                let may = match patterns.queues.queue_of(client, id) {
+                let is_allowed = match patterns.queues.queue_of(client, id) {
                     Some(queue) => scope.as_ref().is_none_or(|it| it.allows(queue)),
                     None => rule.allows_some(Right::Work) || rule.allows_some(Right::Subscribe),
                 };
-                if !may {
+                if !is_allowed {
                     note_denied(context, client, Right::Work, id);
                     deny(
                         &mut self.replies,
@@ -317,7 +317,7 @@ impl Clients {
                         b"",
                     );
                 }
-                return may;
+                return is_allowed;
             }
             // Always allow these commands, because they affect only the client's own connection.
             Command::Notices | Command::Sync { .. } | Command::Resume { .. } => return true,
@@ -331,8 +331,8 @@ impl Clients {
             | Command::GetTopic { .. } => return true,
         };
 
-        let may = self.rights.may(context, client, right, &name);
-        if !may {
+        let is_allowed = self.rights.may(context, client, right, &name);
+        if !is_allowed {
             deny(
                 &mut self.replies,
                 client,
@@ -341,8 +341,7 @@ impl Clients {
                 &id,
             );
         }
-
-        may
+        is_allowed
     }
 }
 
@@ -354,8 +353,8 @@ struct Restricted {
     scope: Option<Arc<Scope>>,
     /// The prefixes that the client has asked to subscribe to. It gets only those topics under them
     /// that its rule allows.
-    asked: BTreeSet<Vec<u8>>,
-    asked_bytes: usize,
+    requested: BTreeSet<Vec<u8>>,
+    requested_bytes: usize,
     /// The subscribed prefixes that were wholly or partly denied, as long as the client has not
     /// been told of the denial.
     refused: Vec<Vec<u8>>,
@@ -368,7 +367,7 @@ impl Restricted {
     fn wants(&self, allowed: &[u8]) -> bool {
         let mut shorter = (0..=allowed.len()).map(|end| &allowed[..end]);
         shorter.any(|prefix| {
-            self.asked.contains(prefix)
+            self.requested.contains(prefix)
                 && (self.rule.narrowed(prefix).iter()).any(|it| it == allowed)
         })
     }
@@ -376,7 +375,7 @@ impl Restricted {
     /// Whether the client subscribes to `$zmesh.denied`.
     fn wants_refused(&self) -> bool {
         let mut shorter = (0..=DENIED_TOPIC.len()).map(|end| &DENIED_TOPIC[..end]);
-        shorter.any(|it| asks_for(DENIED_TOPIC, it) && self.asked.contains(it))
+        shorter.any(|it| asks_for(DENIED_TOPIC, it) && self.requested.contains(it))
     }
 }
 

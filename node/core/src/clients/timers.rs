@@ -13,11 +13,11 @@ pub(super) const WRITE_CREDIT: Time = Time::from_millis(500);
 
 /// The longest pause of a client after many writes that were read at once. Its next writes then get
 /// their acks before it gives them up.
-pub(super) const MOST_WRITE_DEBT: Time = Time::from_secs(20);
+pub(super) const MAX_WRITE_DEBT: Time = Time::from_secs(20);
 
 /// The longest pause of a worker, whatever it has written. Its reports and replies wait behind its
 /// writes, so this is well below the time for a task or a request.
-pub(super) const MOST_WORKER_PAUSE: Time = Time::from_secs(1);
+pub(super) const MAX_WORKER_PAUSE: Time = Time::from_secs(1);
 
 /// A client that has read none of its replies for this long is disconnected, if all unread replies
 /// fill their budget. The gets that wait for that memory then continue before they time out.

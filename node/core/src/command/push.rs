@@ -90,17 +90,24 @@ impl Push {
         let first = message.first();
         let is_tracked = first == PUSH_TRACKED;
         let has_key = first == PUSH_KEYED;
-        let at = 2 + usize::from(has_key || is_tracked);
-        let queue = message.get(at).ok_or(FORMATS)?;
-        let key = (message.get(2)).filter(|it| has_key || is_tracked && !it.is_empty());
-        if !key.as_ref().is_none_or(is_id) {
+        let queue_at = if has_key || is_tracked { 3 } else { 2 };
+        let queue = message.get(queue_at).ok_or(FORMATS)?;
+        let key = match first {
+            PUSH_KEYED => message.get(2),
+            PUSH_TRACKED => message.get(2).filter(|key| !key.is_empty()),
+            _ => None,
+        };
+        if let Some(key) = &key
+            && !is_id(key)
+        {
             return Err(KEY_RULE.into());
         }
         if let Some(text) = wrong_queue_name(&queue) {
             return Err(text);
         }
 
-        let later = |format| Ok::<_, String>((delay(message.get(at + 1), format)?, at + 2));
+        let later =
+            |format| Ok::<_, String>((delay(message.get(queue_at + 1), format)?, queue_at + 2));
         let (delay, body_at) = match first {
             PUSH => (Time::ZERO, 3),
             PUSH_KEYED => later(KEYED)?,

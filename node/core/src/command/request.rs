@@ -109,7 +109,11 @@ pub(super) fn get(message: &Parts<'_>) -> Result<Command, Wrong> {
 pub(super) fn serve(message: &Parts<'_>) -> Result<Command, Wrong> {
     let shape = "the format is [$zmesh.serve, service, credit]";
     let gets_deadlines = message.get(3).is_some_and(|it| it == "deadlines");
-    let count = message.count() - u32::from(gets_deadlines);
+    let count = if gets_deadlines {
+        message.count() - 1
+    } else {
+        message.count()
+    };
     let (Some(service), Some(credit), 3) = (message.get(1), message.get(2), count) else {
         return Err(shape.into());
     };

@@ -28,18 +28,27 @@ const HANDSHAKE_BYTES: u64 = 1 << 10;
 /// All positions count the bytes that the system has taken.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// The published messages beyond `arrived`: where they end, and their number.
-    spans: VecDeque<(u64, u64)>,
+    /// The published messages beyond `arrived`.
+    spans: VecDeque<Span>,
     /// Where the last span began.
     span_start: u64,
     arrived: u64,
-    /// The number of PINGs without a PONG, and the position of the first one.
-    pings: (usize, u64),
-    asked_at: Time,
+    /// The number of PINGs without a PONG.
+    unanswered_pings: usize,
+    /// The position of the first of these PINGs.
+    first_ping_at: u64,
+    checked_at: Time,
     /// The messages in `spans` at the last check.
     unconfirmed: u64,
     /// The connection is half-closed, and the host has acked everything or is gone.
     has_end_arrived: bool,
+}
+
+/// Consecutive published messages that are counted together.
+#[derive(Debug)]
+struct Span {
+    end: u64,
+    messages: u64,
 }
 
 impl Arrivals {
@@ -48,36 +57,40 @@ impl Arrivals {
         if let Some(last) = self.spans.back_mut()
             && sent < self.span_start + SPAN_BYTES
         {
-            *last = (sent, last.1 + messages);
+            last.end = sent;
+            last.messages += messages;
             return false;
         }
         if self.spans.len() >= MAX_SPANS {
             self.spans.pop_front();
         }
-        self.spans.push_back((sent, messages));
+        self.spans.push_back(Span {
+            end: sent,
+            messages,
+        });
         self.span_start = sent;
         true
     }
 
     fn note_ping(&mut self, sent: u64) {
-        self.pings = match self.pings {
-            (0, _) => (1, sent),
-            (count, first) => (count + 1, first),
-        };
+        if self.unanswered_pings == 0 {
+            self.first_ping_at = sent;
+        }
+        self.unanswered_pings += 1;
     }
 
     pub(super) fn awaits_pong(&self) -> bool {
-        self.pings.0 > 0
+        self.unanswered_pings > 0
     }
 
     pub(super) fn note_pongs(&mut self, count: usize) {
-        self.pings.0 = self.pings.0.saturating_sub(count);
-        self.confirm(self.pings.1);
+        self.unanswered_pings = self.unanswered_pings.saturating_sub(count);
+        self.confirm(self.first_ping_at);
     }
 
     fn confirm(&mut self, position: u64) {
         self.arrived = self.arrived.max(position);
-        let count = self.spans.partition_point(|it| it.0 <= position);
+        let count = self.spans.partition_point(|span| span.end <= position);
         self.spans.drain(..count);
     }
 
@@ -89,9 +102,9 @@ impl Arrivals {
         !self.spans.is_empty()
     }
 
-    /// Where the last message ends that has not arrived.
+    /// The end position of the last message that has not arrived.
     pub(super) fn end(&self) -> u64 {
-        self.spans.back().map_or(0, |it| it.0)
+        self.spans.back().map_or(0, |span| span.end)
     }
 
     pub(super) fn unconfirmed(&self) -> u64 {
@@ -106,7 +119,7 @@ impl Arrivals {
     pub(super) fn ping(&mut self, context: &mut Context) {
         // Over TCP, only the answer to an earlier PING gets a stopped node's reset.
         let is_ipc = context.client.profile.route == Route::Ipc;
-        if is_ipc || self.awaits_pong() && self.is_waiting() {
+        if is_ipc || (self.awaits_pong() && self.is_waiting()) {
             context.send(spaced(&plain_ping()))
         } else {
             context.send(plain_ping())
@@ -114,22 +127,23 @@ impl Arrivals {
         self.note_ping(context.socket.sent);
     }
 
-    /// Like [`Self::check`], but rare enough for each write.
+    /// Calls [`Self::check`] at most once per [`ARRIVAL_CHECK_EVERY`], so it may follow each write.
     pub(super) fn check_if_due(&mut self, context: &mut Context, receipts: &Receipts) {
-        if context.now >= self.asked_at + ARRIVAL_CHECK_EVERY {
-            self.asked_at = context.now;
+        if context.now >= self.checked_at + ARRIVAL_CHECK_EVERY {
+            self.checked_at = context.now;
             self.check(context, receipts);
         }
     }
 
-    /// Notes what has arrived, and asks the client if only that can tell.
+    /// Notes which messages have arrived. Sends the client a PING if only a PONG can show that.
     pub(super) fn check(&mut self, context: &mut Context, receipts: &Receipts) {
         let client = &*context.client;
         let sent = context.socket.sent;
         let acks = context.host().acks;
-        let acked = acks
-            .filter(|it| !it.is_all)
-            .map_or(sent, |it| it.bytes.saturating_sub(HANDSHAKE_BYTES));
+        let acked = match acks {
+            Some(acks) if !acks.is_all => acks.bytes.saturating_sub(HANDSHAKE_BYTES),
+            _ => sent,
+        };
 
         if receipts.is_wanted() {
             self.confirm(receipts.acked_bytes().unwrap_or(sent));
@@ -142,7 +156,7 @@ impl Arrivals {
                 self.ask(context)
             }
         }
-        self.unconfirmed = self.spans.iter().map(|it| it.1).sum();
+        self.unconfirmed = self.spans.iter().map(|span| span.messages).sum();
     }
 
     fn ask(&mut self, context: &mut Context) {
@@ -154,7 +168,7 @@ impl Arrivals {
         }
     }
 
-    /// Checks whether all before the half-close has arrived, or the host does not answer.
+    /// Checks whether all bytes before the half-close have arrived, or the host does not answer.
     pub(super) fn check_end(&mut self, context: &Context) {
         let is_over = context.host().is_acked || context.host().silence.is_some();
         self.has_end_arrived = is_over && context.client.is_half_closed();

@@ -4,7 +4,7 @@ use super::arrivals::Arrivals;
 use super::context::Context;
 use super::receipts::Receipts;
 
-/// Where the end of that backlog is.
+/// Where the end of a client's backlog is. The backlog is what waited when the drain began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Backlog {
     /// No drain has begun since the client connected.
@@ -69,7 +69,7 @@ impl Backlog {
         self != Self::Unmarked
     }
 
-    /// Whether the drain still waits for it.
+    /// Whether the drain still waits for this backlog.
     pub(super) fn is_open(self) -> bool {
         !matches!(self, Self::Unmarked | Self::Arrived)
     }

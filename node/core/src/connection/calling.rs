@@ -17,22 +17,24 @@ const SHORT_REPLY_BYTES: usize = 4 << 10;
 
 /// How often a drain waits for a further request of a program that pauses. Beside a busy worker,
 /// all its requests can seem to be nested, so that no reply is the last.
-const MOST_FURTHER_CALLS: u8 = 3;
+const MAX_FURTHER_CALLS: u8 = 3;
 
 /// The state of a plain requester.
 #[derive(Debug, Default)]
 pub(super) struct Caller {
-    /// When it made its last request.
+    /// When the requester made its last request.
     asked_at: Option<Time>,
-    /// When it got its last reply.
+    /// When the requester got its last reply.
     answered_at: Option<Time>,
-    /// Its longest pause between a reply and a request, of those that a drain would wait for.
+    /// The longest pause between a reply and the next request, counting only pauses that a drain
+    /// would wait for.
     longest_pause: Time,
     /// Until when the drain waits for its next request.
     expected_until: Option<Time>,
     /// How often the drain has begun that wait again.
     further_calls: u8,
-    /// It is disconnected before the others, because the drain has no time for a further request.
+    /// Whether the requester is disconnected before the others, because the drain has no time for a
+    /// further request.
     is_stopped: bool,
     last_reply: LastReply,
 }
@@ -62,15 +64,15 @@ impl Caller {
         self.asked_at.max(self.answered_at)
     }
 
-    /// Lets the drain wait for the next request, if the program is in the middle of its calls. That
-    /// depends on its usual pauses, and takes `most` at most.
-    pub(super) fn expect_request(&mut self, most: Time, now: Time) {
+    /// Lets the drain wait for the next request, if the program is in the middle of its calls. The
+    /// wait depends on the program's usual pauses, and is at most `max_wait`.
+    pub(super) fn expect_request(&mut self, max_wait: Time, now: Time) {
         if let Some(until) = &mut self.expected_until {
-            *until = (now + most).min(*until);
+            *until = (now + max_wait).min(*until);
             return;
         }
 
-        let wait = (2 * self.longest_pause).clamp(NEXT_CALL_WITHIN, most);
+        let wait = (2 * self.longest_pause).clamp(NEXT_CALL_WITHIN, max_wait);
         let is_active = self.active_at().is_some_and(|at| now < at + wait);
         if is_active && !self.has_last_reply() {
             self.expected_until = Some(now + wait);
@@ -81,19 +83,19 @@ impl Caller {
     /// the middle of the program's pause, and the next request could cross the disconnect.
     fn expect_further_request(&mut self, now: Time) {
         let pauses = 2 * self.longest_pause > NEXT_CALL_WITHIN;
-        if pauses && self.further_calls < MOST_FURTHER_CALLS {
+        if pauses && self.further_calls < MAX_FURTHER_CALLS {
             self.further_calls += 1;
             self.expected_until = None;
             self.expect_request(MAX_CALL_PAUSE, now);
         }
     }
 
-    /// When it made its last request, unless it is already being disconnected.
+    /// When the requester made its last request, unless it is already being disconnected.
     pub(super) fn asked_at(&self) -> Option<Time> {
-        self.asked_at.filter(|_| !self.is_stopped)
+        if self.is_stopped { None } else { self.asked_at }
     }
 
-    /// Makes its next reply the last one.
+    /// Makes the requester's next reply its last one.
     pub(super) fn stop(&mut self) {
         self.is_stopped = true;
     }
@@ -163,7 +165,7 @@ impl Caller {
         }
     }
 
-    /// Whether the drain waits for its next request.
+    /// Whether the drain waits for the requester's next request.
     pub(super) fn is_expected(&self) -> bool {
         self.expected_until.is_some()
     }

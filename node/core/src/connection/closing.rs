@@ -90,7 +90,7 @@ fn half_close(context: &mut Context) {
         return;
     }
     if context.socket.is_removed && !context.client.kind().only_sends() {
-        // Unlike a node that drains, this one would give it more work.
+        // Close the client in the core. Unlike a draining node, this one would give it more work.
         context.tell_core(Input::ClientClosed(context.client.id));
     }
     context.client.half_closed_at = Some(context.now);

@@ -83,7 +83,7 @@ impl Delivery {
         }
 
         // Queued tasks cannot be recalled from a silent worker.
-        if !socket.has_room || self.tasks.has_unwritten() && core.queues().is_silent(client.id) {
+        if !socket.has_room || (self.tasks.has_unwritten() && core.queues().is_silent(client.id)) {
             return Write::Blocked;
         }
         let segment = match self.start.take_segment(core, client, filter, now) {
@@ -129,7 +129,7 @@ impl Delivery {
 
     fn review_backlog(&mut self, context: &mut Context) {
         match self.pulling {
-            // Its tasks return to their queue unless it confirms them.
+            // The client's tasks return to their queue unless it confirms them.
             Some(_) => self.backlog.skip(),
             None => self
                 .backlog
@@ -147,16 +147,21 @@ impl Delivery {
         let has_tasks = self.has_unconfirmed_tasks()
             || self.tasks.awaits_ack()
             || context.core.queues().in_flight_of(id) > 0;
-        let at = self.return_at.unwrap_or(now + 2 * LAST_TASKS_TIMEOUT);
-        self.return_at = (has_tasks && context.is_silent_worker()).then_some(at);
-        if self.return_at.take_if(|at| now >= *at).is_none() {
+        if !has_tasks || !context.is_silent_worker() {
+            self.return_at = None;
+            return;
+        }
+        let return_at = *self.return_at.get_or_insert(now + 2 * LAST_TASKS_TIMEOUT);
+        if now < return_at {
             return;
         }
 
-        match self.is_behind() {
-            // Its host lacks tasks that count as done, so the report of the drain must name it.
-            true => context.tell_core(Input::ClientClosed(id)),
-            false => context.output(Output::Close(Reason::Leaving)),
+        self.return_at = None;
+        if self.is_behind() {
+            // The worker's host lacks tasks that count as done, so the drain's report must name it.
+            context.tell_core(Input::ClientClosed(id));
+        } else {
+            context.output(Output::Close(Reason::Leaving));
         }
     }
 
@@ -183,8 +188,8 @@ impl Delivery {
     }
 
     /// Unwritten messages no longer count as delivered. If the client has closed the connection,
-    /// tasks that its program may have taken are done, or one that exits after a task would get it
-    /// again and again.
+    /// tasks that its program may have taken count as done. Otherwise, a program that exits after
+    /// one task would get that task again and again.
     pub(super) fn handle_closed(&mut self, context: &mut Context, is_by_client: bool) {
         let Amount { messages, bytes } = std::mem::take(&mut self.unwritten).total();
         let bytes = bytes as usize;
@@ -241,7 +246,7 @@ impl Delivery {
         }
     }
 
-    /// When the system must be asked again.
+    /// When the operating system must be asked for acks again.
     pub(super) fn next_check(&self, client: &Client) -> Time {
         let acks = self.awaits_acks().then_some(self.check_acks_at);
         let arrival = self.is_arriving(client).then_some(self.check_arrival_at);
@@ -261,9 +266,8 @@ impl Delivery {
     /// Whether data of a stopping node are on their way to the client.
     fn is_arriving(&self, client: &Client) -> bool {
         let is_unconfirmed = self.arrivals.is_waiting() || self.unconfirmed() > 0;
-        client.is_half_closed() && !self.arrivals.has_end_arrived()
-            || self.is_behind()
-            || is_unconfirmed && client.is_draining()
+        let awaits_end = client.is_half_closed() && !self.arrivals.has_end_arrived();
+        awaits_end || self.is_behind() || (is_unconfirmed && client.is_draining())
     }
 
     /// The drain has begun, and waits for all that is queued for the client now.

@@ -37,7 +37,8 @@ pub enum DrainPhase {
 pub struct Draining {
     phase: DrainPhase,
     since: Time,
-    /// Where the clients came in that were stopped early. They would reconnect at once.
+    /// The entrances of the clients that were stopped early. They stay closed, because these
+    /// clients would reconnect at once.
     stopped: BTreeSet<Entrance>,
     /// The whole mesh stops, so no sender may come in anywhere.
     are_all_stopped: bool,
@@ -69,7 +70,7 @@ impl Draining {
         };
         let is_sender = ["PUB", "XPUB", "PUSH"].contains(&socket_type);
         self.phase >= closing
-            || is_sender && self.are_all_stopped
+            || (is_sender && self.are_all_stopped)
             || self.stopped.contains(entrance)
     }
 
@@ -83,8 +84,8 @@ impl Draining {
         }
     }
 
-    /// Closes the way by which a requester would return at once, because it gets its last reply.
-    /// Until then, other programs can still come in there.
+    /// Closes the entrance of a requester that gets its last reply, because it would reconnect at
+    /// once. Until this call, other programs can still connect there.
     pub fn note_dismissed(&mut self, entrance: Entrance, now: Time) {
         if entrance.endpoint.is_none() {
             self.closed_until = now + PORT_PAUSE;
@@ -151,11 +152,10 @@ impl Draining {
             facts.has_throttled_senders |= connection.is_throttled_sender();
             facts.has_stopped_senders |= connection.closing.is_stopped();
             facts.has_callers |= connection.caller.as_ref().is_some_and(Caller::is_expected);
-            facts.oldest_call = (facts
-                .oldest_call
-                .into_iter()
-                .chain(connection.open_call(core)))
-            .min();
+            if let Some(asked_at) = connection.open_call(core) {
+                let oldest = facts.oldest_call.get_or_insert(asked_at);
+                *oldest = asked_at.min(*oldest);
+            }
             facts.has_publishers |= connection.client.kind().only_sends();
             facts.are_flushed = facts.are_flushed && self.is_flushed(core, &connection, now);
         }
@@ -190,12 +190,13 @@ impl Draining {
     }
 
     fn stop(&mut self, clients: impl Iterator<Item: DerefMut<Target = Connection>>) {
-        for mut client in clients {
-            if let Some(caller) = &mut client.caller {
+        for mut connection in clients {
+            if let Some(caller) = &mut connection.caller {
                 caller.stop();
             } else {
-                self.stopped.insert(client.client.profile.entrance.clone());
-                client.closing.stop();
+                self.stopped
+                    .insert(connection.client.profile.entrance.clone());
+                connection.closing.stop();
             }
         }
     }
@@ -204,10 +205,10 @@ impl Draining {
     fn is_flushed(&self, core: &Core, connection: &Connection, now: Time) -> bool {
         let client = &connection.client;
         let since = match client.kind() {
-            // The drain has waited for it in vain.
+            // The drain has already waited for this client in vain.
             _ if connection.is_behind() => return true,
             ClientKind::Subscriber if !core.router().is_lossless(client.id) => Some(self.since),
-            // If it sends anything later, the operating system drops what it has not delivered.
+            // If the client sends anything later, the operating system drops the undelivered data.
             _ if !connection.delivery.has_arrived() => None,
             _ => client.half_closed_at,
         };

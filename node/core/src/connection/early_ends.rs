@@ -24,7 +24,7 @@ struct Series {
 }
 
 impl EarlyEnds {
-    /// Counts one. Returns whether it makes the series long enough to be reported.
+    /// Counts an early end. Returns whether it makes the series long enough to be reported.
     pub fn note(&mut self, name: &Bytes, now: Time) -> bool {
         self.0.retain(|_, it| now < it.until);
         if self.0.len() >= MAX_NAMES && !self.0.contains_key(name) {
@@ -40,7 +40,7 @@ impl EarlyEnds {
     pub fn repeated(&self, now: Time) -> impl Iterator<Item = (&Bytes, u64)> {
         self.0
             .iter()
-            .filter(move |it| now < it.1.until)
-            .filter_map(|(name, it)| (it.count >= REPEATED).then_some((name, it.count)))
+            .filter(move |(_, series)| now < series.until && series.count >= REPEATED)
+            .map(|(name, series)| (name, series.count))
     }
 }

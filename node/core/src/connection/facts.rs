@@ -61,7 +61,7 @@ pub struct Facts<'a> {
     pub core: &'a Core,
     /// The driver's buffers.
     pub socket: Socket,
-    /// Asks the system. That is costly, so few inputs do it.
+    /// Asks the operating system about the client's host. That is costly, so few inputs do it.
     pub host: &'a dyn Fn() -> Host,
     /// The time of the core.
     pub now: Time,
@@ -73,11 +73,11 @@ pub type Filter<'a> = &'a dyn Fn(&[u8]) -> Interest;
 /// Whether a program has subscribed to a message. Its endpoint discards the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interest {
-    /// It has.
+    /// The program has subscribed.
     Wanted,
-    /// It has not, but may be about to renew that subscription.
+    /// The program has not subscribed, but may be about to renew that subscription.
     Expected,
-    /// It has not.
+    /// The program has not subscribed.
     Unwanted,
 }
 
@@ -111,11 +111,11 @@ pub struct Socket {
 /// What the system knows about the client's host.
 #[derive(Clone, Copy, Debug)]
 pub struct Host {
-    /// What it has acked, if the system tells.
+    /// What the host has acked, if the system reports that.
     pub acks: Option<Acks>,
-    /// Whether it has acked everything, or the system does not tell.
+    /// Whether the host has acked everything. Also true if the system reports no acks.
     pub is_acked: bool,
-    /// How long it has not answered, if the system has tried several times in vain.
+    /// How long the host has not answered, if the system has tried several times in vain.
     pub silence: Option<Time>,
     /// Whether the client has closed its side. There may still be unread data.
     pub has_ended: bool,

@@ -11,14 +11,16 @@ use crate::core::ClientKind;
 use crate::mesh::Time;
 
 /// With up to this many requests and tasks, a worker's queue certainly has room for a PING.
-const MOST_UNREAD: usize = 500;
+const MAX_UNREAD: usize = 500;
 
 #[derive(Debug)]
 pub(super) struct Heartbeats {
     every: Time,
     check_at: Time,
-    /// The written bytes at the last check that found more of them, and its time.
-    idle_since: (u64, Time),
+    /// The number of written bytes at the last check.
+    written_by_check: u64,
+    /// When a check last found that more bytes had been written.
+    idle_since: Time,
     pulse: Pulse,
     /// Bytes that had been written when the last PING was due.
     written_by_ping: u64,
@@ -36,7 +38,8 @@ impl Heartbeats {
         Self {
             every,
             check_at: now + every,
-            idle_since: (0, now),
+            written_by_check: 0,
+            idle_since: now,
             pulse: Pulse::default(),
             written_by_ping: 0,
             is_stalled: false,
@@ -60,11 +63,12 @@ impl Heartbeats {
     }
 
     pub(super) fn check(&mut self, context: &mut Context, delivery: &mut Delivery) {
-        if self.idle_since.0 == context.socket.written {
+        if self.written_by_check == context.socket.written {
             context.output(Output::Compact);
             self.ping_if_idle(context, delivery);
         } else {
-            self.idle_since = (context.socket.written, context.now);
+            self.written_by_check = context.socket.written;
+            self.idle_since = context.now;
         }
 
         let is_open = context.socket.is_read && !context.client.is_half_closed();
@@ -82,7 +86,7 @@ impl Heartbeats {
         let socket = context.socket;
         let is_idle = socket.is_drained
             && socket.unwritten == 0
-            && context.now >= self.idle_since.1 + IDLE_AFTER;
+            && context.now >= self.idle_since + IDLE_AFTER;
         let is_open = || !client.is_half_closed() && !context.host().has_ended;
         if client.profile.answers_pings && is_idle && waits_for_node(context) && is_open() {
             delivery.send_heartbeat(context);
@@ -107,10 +111,11 @@ impl Heartbeats {
 
     fn ping(&mut self, context: &mut Context, delivery: &mut Delivery) {
         let written = context.socket.written;
-        let gets_on = std::mem::replace(&mut self.written_by_ping, written) < written;
+        let has_progressed = written > self.written_by_ping;
+        self.written_by_ping = written;
         if !context.socket.has_room {
             // The client does not even read the data before a PING.
-            if gets_on {
+            if has_progressed {
                 self.pulse.heard()
             } else {
                 self.pulse.asked()
@@ -150,7 +155,8 @@ impl Heartbeats {
 
     /// A REP or ROUTER socket has stopped, or has sent something.
     pub(super) fn set_stalled(&mut self, context: &mut Context, is_stalled: bool) {
-        if std::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled {
+        if self.is_stalled != is_stalled {
+            self.is_stalled = is_stalled;
             context.output(Output::Stalled(is_stalled));
         }
     }
@@ -176,5 +182,5 @@ fn may_be_behind(context: &Context) -> bool {
     let core = context.core;
     let id = context.client.id;
     let work = core.services().in_flight_of(id) + core.queues().in_flight_of(id);
-    core.services().asks(id) || !core.router().has_published_all(id) || work > MOST_UNREAD
+    core.services().asks(id) || !core.router().has_published_all(id) || work > MAX_UNREAD
 }

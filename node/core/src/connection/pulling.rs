@@ -31,16 +31,29 @@ const MAX_GROUP_WINDOW: u64 = 100;
 pub(super) struct Pulling {
     /// Tasks from the core for which the window has no room.
     waiting: Bytes,
-    /// The bytes of each task, and the position in the pipe by which it has ended.
-    unconfirmed: VecDeque<(usize, u64)>,
+    unconfirmed: VecDeque<SentTask>,
     confirmed: u64,
-    /// The number and time of each PING without a PONG, and of the last PING.
-    pings: VecDeque<(u64, Time)>,
-    asked: (u64, Time),
+    /// The PINGs without a PONG.
+    pings: VecDeque<Ping>,
+    last_ping: Ping,
     /// The tasks that were confirmed since a receipt was last late.
     prompt: u64,
     fastest: Option<Time>,
     is_of_group: bool,
+}
+
+#[derive(Debug)]
+struct SentTask {
+    bytes: usize,
+    /// The position in the pipe by which the task has ended.
+    end: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Ping {
+    /// The number of the task before the PING.
+    number: u64,
+    sent_at: Time,
 }
 
 impl Pulling {
@@ -103,8 +116,11 @@ impl Pulling {
 
     /// The last task that the client can have read: it is written, and behind no unanswered PING.
     pub(super) fn last_reachable(&self, written: u64) -> u64 {
-        let last = self.confirmed + self.unconfirmed.partition_point(|it| it.1 <= written) as u64;
-        self.pings.front().map_or(last, |it| it.0.min(last))
+        let count = self.unconfirmed.partition_point(|task| task.end <= written);
+        let last = self.confirmed + count as u64;
+        self.pings
+            .front()
+            .map_or(last, |ping| ping.number.min(last))
     }
 
     fn sent(&self) -> u64 {
@@ -112,17 +128,19 @@ impl Pulling {
     }
 
     fn window(&self) -> u64 {
-        let most = if self.is_of_group {
+        let max = if self.is_of_group {
             MAX_GROUP_WINDOW
         } else {
             MAX_WINDOW
         };
-        most.min(MIN_WINDOW + self.prompt / MIN_WINDOW)
+        max.min(MIN_WINDOW + self.prompt / MIN_WINDOW)
     }
 
     /// Whether another task may go before the next PING.
     fn has_room(&self) -> bool {
-        self.sent() < (self.confirmed + self.window()).min(self.asked.0 + self.window() / 2)
+        let window_end = self.confirmed + self.window();
+        let next_ping = self.last_ping.number + self.window() / 2;
+        self.sent() < window_end.min(next_ping)
     }
 
     /// Takes as many tasks as there is room for. They begin at this position of the pipe.
@@ -130,8 +148,10 @@ impl Pulling {
         let mut start = 0;
         while self.has_room() && start < self.waiting.len() {
             let end = message_end(&self.waiting, start);
-            self.unconfirmed
-                .push_back((end - start, position + end as u64));
+            self.unconfirmed.push_back(SentTask {
+                bytes: end - start,
+                end: position + end as u64,
+            });
             start = end;
         }
         self.waiting.split_to(start)
@@ -139,21 +159,26 @@ impl Pulling {
 
     /// The last run ends here, because the endpoint has shortened it.
     pub(super) fn limit_positions(&mut self, end: u64) {
-        self.unconfirmed
-            .iter_mut()
-            .rev()
-            .take_while(|it| it.1 > end)
-            .for_each(|it| it.1 = end);
+        let newest_first = self.unconfirmed.iter_mut().rev();
+        for task in newest_first.take_while(|task| task.end > end) {
+            task.end = end;
+        }
     }
 
     /// The next PING, if it is due.
     fn take_ping(&mut self, every: Time, now: Time) -> Option<Vec<u8>> {
-        let is_half_used = self.sent() >= self.asked.0 + self.window() / 2;
-        (is_half_used || self.must_ask() && now >= self.asked.1 + every).then(|| {
-            self.asked = (self.sent(), now);
-            self.pings.push_back(self.asked);
-            heartbeat::numbered_ping(self.sent())
-        })
+        let is_half_used = self.sent() >= self.last_ping.number + self.window() / 2;
+        let is_due = is_half_used || (self.must_ask() && now >= self.last_ping.sent_at + every);
+        if !is_due {
+            return None;
+        }
+
+        self.last_ping = Ping {
+            number: self.sent(),
+            sent_at: now,
+        };
+        self.pings.push_back(self.last_ping);
+        Some(heartbeat::numbered_ping(self.sent()))
     }
 
     /// The tasks up to this one are done. Returns their bytes.
@@ -161,17 +186,18 @@ impl Pulling {
         let count = number.min(self.sent()).saturating_sub(self.confirmed);
         self.confirmed += count;
         self.prompt += count;
-        let answered = self.pings.partition_point(|it| it.0 <= number);
-        for (_, at) in self.pings.drain(..answered) {
-            let took = now.saturating_sub(at);
-            let fastest = *self.fastest.insert(self.fastest.unwrap_or(took).min(took));
+        let answered = self.pings.partition_point(|ping| ping.number <= number);
+        for ping in self.pings.drain(..answered) {
+            let took = now.saturating_sub(ping.sent_at);
+            let fastest = self.fastest.unwrap_or(took).min(took);
+            self.fastest = Some(fastest);
             if took > 2 * fastest + RECEIPT_LATE_AFTER {
                 self.prompt = 0;
             }
         }
         self.unconfirmed
             .drain(..count as usize)
-            .map(|it| it.0)
+            .map(|task| task.bytes)
             .sum()
     }
 }

@@ -8,6 +8,7 @@
 //! once it has shown that they repeat the number of their PING.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use zmesh_zmtp::heartbeat;
 
@@ -20,7 +21,7 @@ use crate::mesh::Time;
 /// The send buffer of a client whose acks are estimated. Linux doubles it.
 const BUFFER_BYTES: usize = 128 << 10;
 
-/// A quarter of what may be unacked.
+/// A PING follows after this many bytes, a quarter of what may be unacked.
 const ASK_BYTES: u64 = 32 << 10;
 
 /// The segments that were written to a client.
@@ -37,8 +38,8 @@ pub(super) struct Receipts {
     asked_bytes: u64,
     /// Whether a PONG has had a number.
     has_answered: bool,
-    /// The sent bytes before the last write, and after it.
-    last_write: (u64, u64),
+    /// The position of the last write among the sent bytes.
+    last_write: Range<u64>,
     /// By how much the system counts more acked bytes than this connection has sent, because of the
     /// handshake. It is known when everything was acked once.
     ahead: Option<u64>,
@@ -63,8 +64,8 @@ impl Receipts {
                 end: sent,
                 written_at: now,
             });
-            if sent > self.last_write.1 {
-                self.last_write = (self.last_write.1, sent);
+            if sent > self.last_write.end {
+                self.last_write = self.last_write.end..sent;
             }
         }
     }
@@ -97,7 +98,10 @@ impl Receipts {
     /// Like [`Receipts::take_acked`], without the help of the system or the client. Windows accepts
     /// a write of any size while its buffer has room.
     fn take_estimated(&mut self, now: Time) -> Option<u64> {
-        let acked = self.last_write.0.saturating_sub(2 * BUFFER_BYTES as u64);
+        let acked = self
+            .last_write
+            .start
+            .saturating_sub(2 * BUFFER_BYTES as u64);
         self.take_while(|it| it.end <= acked || it.written_at.saturating_add(ACKED_AFTER) <= now)
     }
 
@@ -108,7 +112,8 @@ impl Receipts {
 
     /// The client has a name: its acks are wanted from now on.
     pub(super) fn begin(&mut self, context: &mut Context) {
-        let is_new = !std::mem::replace(&mut self.is_wanted, true);
+        let is_new = !self.is_wanted;
+        self.is_wanted = true;
         let client = &context.client;
         let answers_pings = context.client.profile.answers_pings;
         if is_new && client.sends_pings && answers_pings && !client.is_half_closed() {
@@ -128,10 +133,11 @@ impl Receipts {
         }
     }
 
-    /// Waiting for the next check would limit a fast client to one window in that time.
+    /// Sends a PING if enough bytes were written since the last one. Waiting for the next check
+    /// would limit a fast client to one window per check.
     pub(super) fn ask_after_write(&mut self, context: &mut Context) {
         if self.has_answered
-            && self.last_write.1 >= self.asked_bytes + ASK_BYTES
+            && self.last_write.end >= self.asked_bytes + ASK_BYTES
             && !context.client.is_half_closed()
         {
             self.ask(context);
@@ -141,7 +147,7 @@ impl Receipts {
     fn ask(&mut self, context: &mut Context) {
         if context.socket.has_room && self.asked < self.written {
             self.asked = self.written;
-            self.asked_bytes = self.last_write.1;
+            self.asked_bytes = self.last_write.end;
             let ping = heartbeat::numbered_ping(self.asked);
             match context.client.profile.route {
                 Route::Ipc => context.send(spaced(&ping)),

@@ -16,10 +16,18 @@ const CLOSING: &[u8] = b"\x01$zmesh.closing";
 #[derive(Debug, Default)]
 pub(super) struct Sender {
     moving: Moving,
-    /// How many messages it had sent, and until when the node waits for the rest of the next one.
-    last_message: Option<(u64, Option<Time>)>,
+    last_message: Option<LastMessage>,
     /// When the node closes the connection, unless the client has done so.
     close_at: Option<Time>,
+}
+
+/// The wait for the rest of a message that the client has begun to send.
+#[derive(Clone, Copy, Debug)]
+struct LastMessage {
+    /// How many whole messages the client had sent when the wait began.
+    received: u64,
+    /// When the wait ends. `None` if it has ended.
+    until: Option<Time>,
 }
 
 /// Whether a publisher may leave a stopping node by itself.
@@ -49,8 +57,8 @@ impl Sender {
         self.moving != Moving::Never
     }
 
-    /// Whether the large message is still arriving that the client had begun when the node began
-    /// to stop. ZeroMQ would drop it at the end of the connection.
+    /// Whether a large message, which the client had begun before the node began to stop, is still
+    /// arriving. ZeroMQ would drop that message at the end of the connection.
     pub(super) fn is_within_large_message(&mut self, context: &Context) -> bool {
         let socket = context.socket;
         let now = context.now;
@@ -58,25 +66,35 @@ impl Sender {
             return false;
         }
         let is_large = socket.incomplete > BATCH_BYTES && !context.client.is_half_closed();
-        let first = (socket.received, Some(now + LAST_MESSAGE_TIMEOUT));
-        let (before, until) = self.last_message.get_or_insert(first);
-        until.take_if(|until| !is_large || socket.received > *before || now >= *until);
-        until.is_some()
+        let wait = self.last_message.get_or_insert(LastMessage {
+            received: socket.received,
+            until: Some(now + LAST_MESSAGE_TIMEOUT),
+        });
+        let has_arrived = socket.received > wait.received;
+        let has_timed_out = wait.until.is_some_and(|until| now >= until);
+        if !is_large || has_arrived || has_timed_out {
+            wait.until = None;
+        }
+        wait.until.is_some()
     }
 
     /// Closes the connection if the client goes on sending. The time starts when it is read.
     pub(super) fn limit_wait(&mut self, context: &mut Context) {
-        match self.close_at.filter(|_| context.socket.is_read) {
-            Some(at) if context.now >= at => context.output(Output::Close(Reason::Leaving)),
-            Some(_) => {}
-            None => self.close_at = Some(context.now + HALF_CLOSE_TIMEOUT),
+        if context.socket.is_read
+            && let Some(close_at) = self.close_at
+        {
+            if context.now >= close_at {
+                context.output(Output::Close(Reason::Leaving));
+            }
+        } else {
+            self.close_at = Some(context.now + HALF_CLOSE_TIMEOUT);
         }
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
         match self.moving {
             Moving::Until(at) => Some(at),
-            _ => self.close_at.or(self.last_message.and_then(|it| it.1)),
+            _ => self.close_at.or(self.last_message.and_then(|it| it.until)),
         }
     }
 }

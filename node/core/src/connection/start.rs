@@ -58,11 +58,9 @@ impl Start {
             let end = message_end(&self.held, start);
             let interest = filter(&self.held[start..end]);
             self.held_until = match interest {
-                Interest::Wanted => {
-                    (is_backlog && client.kind().subscribes()).then_some(self.next_at)
-                }
+                Interest::Wanted if is_backlog && client.kind().subscribes() => Some(self.next_at),
                 Interest::Expected => Some(began_at + RENEWAL_TIMEOUT),
-                Interest::Unwanted => None,
+                Interest::Wanted | Interest::Unwanted => None,
             };
 
             if self.held_until > Some(now) {

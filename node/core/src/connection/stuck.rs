@@ -45,7 +45,8 @@ fn read_position(context: &Context, arrivals: &Arrivals, receipts: &Receipts) ->
     if !arrivals.is_waiting() && !has_unwritten {
         return None;
     }
-    if context.client.profile.gives_receipts() && arrivals.awaits_pong() || receipts.is_waiting() {
+    let awaits_pong = context.client.profile.gives_receipts() && arrivals.awaits_pong();
+    if awaits_pong || receipts.is_waiting() {
         return Some(arrivals.arrived());
     }
     match context.host().acks {

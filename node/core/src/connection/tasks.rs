@@ -19,7 +19,7 @@ struct Segment {
     /// The position by which they have ended.
     end: u64,
     /// How many of the core's bytes are not written yet.
-    left: usize,
+    remaining: usize,
     /// The buffer has other bytes than the core gave, so the segment counts only as a whole.
     is_shortened: bool,
 }
@@ -28,7 +28,7 @@ impl Tasks {
     pub(super) fn push(&mut self, end: u64, bytes: usize) {
         self.unwritten.push_back(Segment {
             end,
-            left: bytes,
+            remaining: bytes,
             is_shortened: false,
         });
     }
@@ -46,11 +46,11 @@ impl Tasks {
         while let Some(first) = self.unwritten.front_mut() {
             let unwritten = first.end.saturating_sub(context.socket.written) as usize;
             if unwritten == 0 || !first.is_shortened {
-                let written = first.left.saturating_sub(unwritten);
+                let written = first.remaining.saturating_sub(unwritten);
                 self.unreported += written;
-                first.left -= written;
+                first.remaining -= written;
             }
-            if first.left > 0 {
+            if first.remaining > 0 {
                 break;
             }
             self.unwritten.pop_front();

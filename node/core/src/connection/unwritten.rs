@@ -21,15 +21,14 @@ impl Unwritten {
 
     /// The last segment ends here at the latest.
     pub(super) fn limit_position(&mut self, end: u64) {
-        if let Some(last) = self.segments.back_mut() {
-            last.0 = last.0.min(end);
+        if let Some((last_end, _)) = self.segments.back_mut() {
+            *last_end = end.min(*last_end);
         }
     }
 
     /// Removes the oldest segment if it is written. Returns the number of its messages.
     pub(super) fn pop_written(&mut self, written: u64) -> Option<u64> {
-        let (_, size) = *self.segments.front().filter(|it| it.0 <= written)?;
-        self.segments.pop_front();
+        let (_, size) = self.segments.pop_front_if(|(end, _)| *end <= written)?;
         self.total.messages -= size.messages;
         self.total.bytes -= size.bytes;
         Some(size.messages)

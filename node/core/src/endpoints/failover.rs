@@ -182,8 +182,8 @@ impl Candidacy {
             // Another candidate would take over the address without being able to tell this node.
             (holds, _) if mesh.is_unreachable() => holds && rival().is_none(),
             _ if is_replaced => false,
-            (true, Some(it)) => {
-                other.is_none() && (it.length < REPLACED_AFTER_PAUSE || rival().is_none())
+            (true, Some(pause)) => {
+                other.is_none() && (pause.length < REPLACED_AFTER_PAUSE || rival().is_none())
             }
             (true, None) => Some(own) > other,
             // Do not take the address if another node holds it. Also wait if this node is a new
@@ -194,10 +194,14 @@ impl Candidacy {
     }
 
     fn set_holds(&mut self, router: &mut Router, address: &str, holds: bool) {
-        match (std::mem::replace(&mut self.holds, holds), holds) {
-            (false, true) => router.announce(&holder(address)),
-            (true, false) => router.retract(&holder(address)),
-            _ => {}
+        if self.holds == holds {
+            return;
+        }
+        self.holds = holds;
+        if holds {
+            router.announce(&holder(address));
+        } else {
+            router.retract(&holder(address));
         }
     }
 

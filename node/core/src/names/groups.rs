@@ -35,5 +35,5 @@ pub(crate) fn stem(name: &Bytes) -> Option<Bytes> {
 /// Whether `name` is `$group. PREFIX`, with an empty group name. An edge uses that group to collect
 /// writes of last values for its hub.
 pub(crate) fn is_nameless(name: &[u8]) -> bool {
-    parts(name).is_some_and(|it| it.0.is_empty())
+    parts(name).is_some_and(|(group, _)| group.is_empty())
 }

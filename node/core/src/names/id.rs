@@ -97,7 +97,7 @@ pub(crate) fn show(fields: Fields) -> String {
 /// malformed, or its checksum is wrong.
 pub(crate) fn parse(text: &[u8]) -> Option<Fields> {
     let (node, rest) = text.split_at_checked(16)?;
-    let (node, _) = split_number::<16>(node).filter(|it| it.1.is_empty())?;
+    let (node, _) = split_number::<16>(node).filter(|(_, rest)| rest.is_empty())?;
     let (number, rest) = split_number::<10>(rest.strip_prefix(b"-")?)?;
     let (checksum, rest) = split_number::<16>(rest.strip_prefix(b"-")?)?;
     let (attempt, rest) = match rest.strip_prefix(b".") {

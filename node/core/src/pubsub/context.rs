@@ -22,7 +22,7 @@ use super::remote::batches::Addition;
 use super::remote::slow_links::SlowLinks;
 use super::remote::unknown_interest::UnknownInterest;
 use super::remote::{Remote, Remotes};
-use super::subscribers::client::Asked;
+use super::subscribers::client::QueueAction;
 use super::subscribers::clients::Clients;
 use super::subscribers::gates::Gates;
 use super::subscribers::lane::LaneId;
@@ -227,7 +227,9 @@ impl Context {
         let room = self.room_to_exempt(slot);
         let mut resumed = Vec::new();
         let peer = self.peers.get_mut(slot);
-        let has_room = peer.exempt(room, |it| it.await_less(&mut self.publishers, &mut resumed));
+        let has_room = peer.exempt(room, |it| {
+            it.count_budget_ack(&mut self.publishers, &mut resumed)
+        });
         self.wake(resumed);
         has_room
     }
@@ -255,9 +257,9 @@ impl Context {
         match pushed {
             // A full queue can ask to pause the message's publisher (`Hold`). Ignore that, because
             // a system message has no publisher.
-            Asked::Nothing | Asked::Hold => {}
-            Asked::Wake => self.outputs.push_back(Output::Client(client)),
-            Asked::Close => self.outputs.push_back(Output::CloseClient(client)),
+            QueueAction::Nothing | QueueAction::Hold => {}
+            QueueAction::Wake => self.outputs.push_back(Output::Client(client)),
+            QueueAction::Close => self.outputs.push_back(Output::CloseClient(client)),
         }
     }
 
@@ -302,7 +304,8 @@ impl Context {
         let mut last: Option<&[u8]> = None;
         let noted = for_each_message(messages, 0..messages.len(), self.limits.frames, |span| {
             let key = zmesh_partition::key(subject(span.topic(messages)));
-            if last.replace(key) != Some(key) {
+            if last != Some(key) {
+                last = Some(key);
                 let partition = self.partitions.of_key(key);
                 self.drops.insert(partition, (reason, self.now));
             }

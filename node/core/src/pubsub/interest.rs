@@ -21,7 +21,7 @@ use crate::mesh::{ClientId, Time};
 /// rises with each change and which the other nodes ack.
 #[derive(Debug, Default)]
 pub(crate) struct Interest {
-    prefixes: BTreeMap<Prefix, Held>,
+    prefixes: BTreeMap<Prefix, PrefixEntry>,
     bytes: usize,
     version: u64,
     /// The subscriptions that are not yet confirmed to their clients. The key is the version of
@@ -36,7 +36,7 @@ pub(crate) struct Interest {
 }
 
 #[derive(Debug)]
-struct Held {
+struct PrefixEntry {
     connections: u32,
     /// The version of this node's subscriptions in which this prefix was added.
     since: u64,
@@ -68,12 +68,12 @@ impl Interest {
     /// the prefix is new at this node, so that the peers must be told.
     pub(crate) fn keep(&mut self, prefix: &[u8]) -> bool {
         let version = self.version + 1;
-        let held = self.prefixes.entry(prefix.into()).or_insert(Held {
+        let entry = self.prefixes.entry(prefix.into()).or_insert(PrefixEntry {
             connections: 0,
             since: version,
         });
-        held.connections += 1;
-        let new = held.connections == 1;
+        entry.connections += 1;
+        let new = entry.connections == 1;
         if new {
             self.bytes += prefix.len();
             self.version = version;
@@ -84,11 +84,11 @@ impl Interest {
     /// Removes one subscription to `prefix`. Returns `true` if it was the last one at this node, so
     /// that the peers must be told.
     pub(crate) fn release(&mut self, prefix: &[u8]) -> bool {
-        let Some(held) = self.prefixes.get_mut(prefix) else {
+        let Some(entry) = self.prefixes.get_mut(prefix) else {
             return false;
         };
-        held.connections -= 1;
-        if held.connections > 0 {
+        entry.connections -= 1;
+        if entry.connections > 0 {
             return false;
         }
         self.prefixes.remove(prefix);
@@ -127,35 +127,39 @@ impl Interest {
     /// Drops the pending confirmation of a client's subscription to `prefix`, because the client
     /// has unsubscribed. If it subscribes again, only the new subscription is confirmed.
     pub(crate) fn forget_prefix(&mut self, client: ClientId, prefix: &[u8]) {
-        let held = self.prefixes.get(prefix);
-        if let Some(waiting) = held.and_then(|held| self.waiting.get_mut(&held.since)) {
+        let entry = self.prefixes.get(prefix);
+        if let Some(waiting) = entry.and_then(|entry| self.waiting.get_mut(&entry.since)) {
             waiting.retain(|waiting| waiting.client != client);
         }
     }
 
     /// How many subscriptions to exactly this prefix there are at this node.
     pub(crate) fn count_of(&self, prefix: &[u8]) -> u32 {
-        self.prefixes.get(prefix).map_or(0, |held| held.connections)
+        self.prefixes
+            .get(prefix)
+            .map_or(0, |entry| entry.connections)
     }
 
     /// The version of this node's subscriptions in which `prefix` was added. `None` if this node
     /// does not subscribe to it.
     pub(crate) fn version_of(&self, prefix: &[u8]) -> Option<u64> {
-        self.prefixes.get(prefix).map(|held| held.since)
+        self.prefixes.get(prefix).map(|entry| entry.since)
     }
 
     /// Whether all peers have acked this node's subscription to `prefix`.
     pub(crate) fn is_ready(&self, prefix: &[u8]) -> bool {
         self.prefixes
             .get(prefix)
-            .is_some_and(|held| held.since <= self.ready)
+            .is_some_and(|entry| entry.since <= self.ready)
     }
 
     /// Lists all prefixes that this node subscribes to. Callers share one list until the
     /// subscriptions change.
     pub(crate) fn snapshot(&mut self) -> Rc<Vec<Vec<u8>>> {
         let (version, last) = &self.snapshot;
-        if let Some(last) = last.upgrade().filter(|_| *version == self.version) {
+        if *version == self.version
+            && let Some(last) = last.upgrade()
+        {
             return last;
         }
         let prefixes = Rc::new(self.prefixes.keys().map(|it| it.to_vec()).collect());
@@ -183,7 +187,7 @@ impl Interest {
     pub(crate) fn prefixes(&self) -> impl Iterator<Item = (&[u8], u32)> {
         self.prefixes
             .iter()
-            .map(|(prefix, held)| (&**prefix, held.connections))
+            .map(|(prefix, entry)| (&**prefix, entry.connections))
     }
 
     /// The total length of the distinct prefixes that this node subscribes to.

@@ -42,7 +42,7 @@ pub(super) struct NamedClients {
     /// many clients, checking all of them after each change would take too long.
     changed: BTreeSet<Vec<u8>>,
     /// Whether this node must decide again for all named clients which node delivers.
-    is_changed: bool,
+    must_review_all: bool,
     /// The clients whose queues must be checked for messages that can be discarded, because another
     /// node has delivered them.
     released: Vec<ClientId>,
@@ -155,12 +155,12 @@ impl NamedClients {
     /// stop. Each client first receives the messages that are queued for it here.
     pub(super) fn withdraw(&mut self) {
         self.clients.values_mut().for_each(NamedClient::leave);
-        self.is_changed = true;
+        self.must_review_all = true;
     }
 
     /// Makes this node decide again, for every named client, which node delivers to it.
     pub(super) fn touch(&mut self) {
-        self.is_changed = true;
+        self.must_review_all = true;
     }
 
     /// Makes this node decide again which node delivers to a named client, because the client's
@@ -181,7 +181,7 @@ impl NamedClients {
                 .filter(|it| self.clients.contains_key(*it));
             self.changed.extend(names.cloned());
         } else {
-            self.is_changed = true;
+            self.must_review_all = true;
         }
     }
 
@@ -200,7 +200,7 @@ impl NamedClients {
                 named.report_to_rivals(&mut covered);
             }
         }
-        self.is_changed = true;
+        self.must_review_all = true;
     }
 
     /// Decides again which node delivers, for each named client whose state has changed.
@@ -211,7 +211,7 @@ impl NamedClients {
     ) {
         let mut changed = std::mem::take(&mut self.changed);
         changed.append(&mut subscriptions.take_known_clients());
-        if std::mem::take(&mut self.is_changed) {
+        if std::mem::take(&mut self.must_review_all) {
             changed = self.clients.keys().cloned().collect();
             self.due
                 .retain(|node, _| context.peers.find(*node).is_some());
@@ -270,7 +270,7 @@ impl NamedClients {
     /// of this progress.
     pub(super) fn handle_acked(&mut self, context: &mut Context, client: ClientId, number: u64) {
         let state = context.clients.get_mut(client);
-        let is_news = state.is_some_and(|it| it.handle_acked(number, context.now));
+        let has_progressed = state.is_some_and(|it| it.handle_acked(number, context.now));
         let Some((name, named)) = self.find(context, client) else {
             return;
         };
@@ -279,7 +279,7 @@ impl NamedClients {
         if named.is_leaving() {
             self.changed.insert(name.clone());
         }
-        if !is_news {
+        if !has_progressed {
             return;
         }
 
@@ -322,22 +322,22 @@ impl NamedClients {
     /// tells which node delivers to each client, and what the client has received.
     pub(super) fn next_due(&mut self, context: &Context, node: Instance) -> Option<Message> {
         let names = self.due.remove(&node)?;
-        let mut left = MAX_POSITIONS;
+        let mut room = MAX_POSITIONS;
         let mut states = Vec::new();
         for name in names {
             let Some(named) = self.clients.get_mut(&name) else {
                 continue;
             };
-            if left > 0
-                && let Some(state) = named.state_for(context, &name, node, left)
+            if room > 0
+                && let Some(state) = named.state_for(context, &name, node, room)
             {
-                left -= state.received.len();
+                room -= state.received.len();
                 states.push(state);
             }
             if named.is_leaving() {
                 self.changed.insert(name.clone());
             }
-            if left == 0 {
+            if room == 0 {
                 self.due.entry(node).or_default().insert(name);
             }
         }

@@ -26,7 +26,7 @@ use self::flush::Flush;
 use self::interest::{PeerInterest, Prefixes};
 use self::joining::Answers;
 use self::outgoing::{OnAck, Outgoing};
-use self::pace::Told;
+use self::pace::PaceReports;
 use self::slow_links::Speed;
 pub(crate) use self::table::Remotes;
 use super::publish::flight::{Flight, Tally};
@@ -57,13 +57,12 @@ pub(crate) struct Traffic {
     pub(crate) answers: Answers,
     pub(crate) due: Due,
     pub(crate) outgoing: Outgoing,
-    pub(crate) told: Told,
+    pub(crate) reports: PaceReports,
     pub(crate) flush: Flush,
     pub(crate) questions: Questions,
-    /// The peer's last [`Message::Pause`]: which publishers here must wait for its subscribers, and
-    /// whether its subscriber queues are far over their limits. It is ignored while the peer counts
-    /// as dead and its links do not work.
-    pause: (BTreeSet<ClientId>, bool),
+    /// The peer's last [`Message::Pause`]. It is ignored while the peer counts as dead and its
+    /// links do not work.
+    pause: Pause,
     /// How much this node's clients had published when the peer last added a subscription.
     published_before: Amount,
     exempt_bytes: usize,
@@ -72,7 +71,16 @@ pub(crate) struct Traffic {
     /// session.
     on_acks: VecDeque<(SessionSeq, OnAck)>,
     /// The count and bytes of all published messages that were ever queued for the peer.
-    given: Amount,
+    queued_total: Amount,
+}
+
+/// A peer's request to pause publishers.
+#[derive(Clone, Debug, Default)]
+struct Pause {
+    /// The publishers at this node that must wait for the peer's subscribers.
+    publishers: BTreeSet<ClientId>,
+    /// Whether the peer's subscriber queues are far over their limits.
+    is_full: bool,
 }
 
 impl Traffic {
@@ -88,7 +96,7 @@ impl Traffic {
     /// Schedules the greeting and the other first messages of a new session.
     fn begin(&mut self) {
         self.due = self.due.for_new_session();
-        self.told.repeat();
+        self.reports.repeat();
         self.questions.repeat();
     }
 
@@ -115,8 +123,10 @@ impl Traffic {
     /// covers that message. Also returns how long this node waited after sending before it asked
     /// for the ack.
     pub(crate) fn take_acked(&mut self, ack: &Ack) -> Option<(OnAck, Time)> {
-        let put_off = ack.put_off(self.on_acks.front()?.0)?;
-        Some((self.on_acks.pop_front()?.1, put_off))
+        let (number, _) = self.on_acks.front()?;
+        let put_off = ack.put_off(*number)?;
+        let (_, on_ack) = self.on_acks.pop_front()?;
+        Some((on_ack, put_off))
     }
 
     /// The peer has acked a batch. Returns whether a slow link's backlog has further batches to
@@ -155,7 +165,7 @@ impl Remote {
     /// Whether the peer's process has probably ended: it has no session, or it has no link and its
     /// address refuses connections.
     pub(crate) fn has_probably_ended(&self) -> bool {
-        !self.is_member() || self.state().is_closed() && !self.state().is_any_up()
+        !self.is_member() || (self.state().is_closed() && !self.state().is_any_up())
     }
 
     /// Resets the peer's state after its session has ended with the messages `unacked`. Returns the
@@ -166,7 +176,9 @@ impl Remote {
         let mut unacked = unacked.into_iter();
         for (number, on_ack) in std::mem::take(&mut self.traffic.on_acks) {
             if let OnAck::Published(tally) = on_ack {
-                let message = unacked.find(|it| it.0 == number).map(|it| it.1);
+                let message = unacked
+                    .find(|(sent, _)| *sent == number)
+                    .map(|(_, message)| message);
                 invariant("a batch stays in its session until it is acked", || {
                     message.is_some()
                 });
@@ -217,7 +229,7 @@ impl Remote {
         let header = addition.header;
         let is_droppable = addition.policy.is_some();
         self.traffic
-            .given
+            .queued_total
             .add(header.messages.into(), header.length as usize);
 
         let exempt = may_exempt && addition.flight.is_some() && !is_droppable;
@@ -229,7 +241,9 @@ impl Remote {
         };
 
         let traffic = &mut self.traffic;
-        traffic.exempt_bytes += if exempt { header.length as usize } else { 0 };
+        if exempt {
+            traffic.exempt_bytes += header.length as usize;
+        }
         let keeps_order = || traffic.interest.has_named_clients();
         traffic.outgoing.add(addition, chunk, ranges, keeps_order);
     }
@@ -306,8 +320,8 @@ impl Remote {
         peer.is_listed().then(|| PeerStats {
             instance: self.instance(),
             up: self.state().is_up(),
-            messages: self.traffic.given.messages + peer.given().messages,
-            bytes: self.traffic.given.bytes + peer.given().bytes,
+            messages: self.traffic.queued_total.messages + peer.given().messages,
+            bytes: self.traffic.queued_total.bytes + peer.given().bytes,
             pending_bytes: self.traffic.outgoing.bytes(),
             prefixes: self.traffic.interest.prefixes().len(),
             sessions: peer.times_up(),

@@ -101,7 +101,7 @@ impl Router {
         let context = self.context.at(now);
         context.clients.set_rules(queue, rules);
         for peer in context.peers.iter_mut() {
-            peer.traffic.told.repeat();
+            peer.traffic.reports.repeat();
         }
         self.receiver.blocked.handle_rules(context);
         enforce_budget(context);
@@ -170,7 +170,7 @@ impl Router {
             .into_iter()
             .map(|(client, change)| Output::Slow(client, change));
         context.outputs.extend(changes);
-        in_flight.acked.give_up_late(context);
+        in_flight.acked.fail_timed_out(context);
         members.check_sessions(sessions, context, in_flight);
         slow_links::handle_tick(context, in_flight);
         if was_paused {
@@ -182,7 +182,9 @@ impl Router {
         subscriptions.check_ready(context);
         catching_up::retry(context);
         refresh::handle_tick(context);
-        snapshots::handle_tick(context, |client, it| subscriptions.is_known(client, it));
+        snapshots::handle_tick(context, |client, prefix| {
+            subscriptions.is_known(client, prefix)
+        });
         in_flight.revise_all(context);
         in_flight.compact();
         for peer in context.peers.iter_mut() {
@@ -234,7 +236,7 @@ impl Router {
             receiver.release(context, client);
         }
         origin.replay_to_groups(context);
-        origin.give_due(context, owner, receiver);
+        origin.send_due(context, owner, receiver);
         self.send_accumulated();
         self.resume();
     }

@@ -71,7 +71,8 @@ impl DropReason {
 
     /// The reason's name in metrics.
     pub fn name(self) -> &'static str {
-        Self::ALL[self as usize].0
+        let (name, _) = Self::ALL[self as usize];
+        name
     }
 
     /// The stage between publisher and subscriber at which messages are dropped for this reason.
@@ -208,8 +209,8 @@ impl Stats {
                 .map(|reason| self.dropped[reason as usize])
                 .sum()
         };
-        let balance = |came: u64, went: u64, stage: DropStage, here: u64| {
-            came as i64 - went as i64 - dropped(stage) as i64 - here as i64
+        let balance = |entered: u64, completed: u64, stage: DropStage, waiting: u64| {
+            entered as i64 - completed as i64 - dropped(stage) as i64 - waiting as i64
         };
         [
             balance(

@@ -59,11 +59,11 @@ pub(crate) fn marked(topic: &[u8]) -> Option<(Mark, &[u8])> {
     if topic.first() != Some(&b'$') {
         return None;
     }
-    let trace = traced(topic).map(|(id, topic)| (Mark::Trace(id), topic));
-    trace.or_else(|| acked_of(topic).map(|(key, topic)| (Mark::Acked(key), topic)))
+    let trace = parse_trace(topic).map(|(id, topic)| (Mark::Trace(id), topic));
+    trace.or_else(|| parse_acked(topic).map(|(key, topic)| (Mark::Acked(key), topic)))
 }
 
-fn acked_of(topic: &[u8]) -> Option<(u128, &[u8])> {
+fn parse_acked(topic: &[u8]) -> Option<(u128, &[u8])> {
     let rest = topic.strip_prefix(ACKED_TOPIC)?;
     let (digits, subject) = rest.split_at_checked(ACKED_DIGITS + 1)?;
     let digits = str::from_utf8(&digits[..ACKED_DIGITS]).ok()?;
@@ -126,7 +126,7 @@ fn with_rest(first: &[u8], rest: &[u8]) -> Segment {
     }
 }
 
-fn traced(topic: &[u8]) -> Option<(u64, &[u8])> {
+fn parse_trace(topic: &[u8]) -> Option<(u64, &[u8])> {
     if !topic.starts_with(TRACE_TOPIC) {
         return None;
     }
@@ -221,7 +221,7 @@ mod tests {
     fn a_marked_message_contains_its_mark_and_its_topic() {
         for topic in [&b"STOCK.AAPL"[..], b"", b"$zmesh.trace "] {
             let Segment { bytes, .. } = trace(0xfe, topic);
-            assert_eq!(traced(&bytes[2..]), Some((0xfe, topic)));
+            assert_eq!(parse_trace(&bytes[2..]), Some((0xfe, topic)));
             assert_eq!(subject(&bytes[2..]), topic);
         }
     }
@@ -234,7 +234,7 @@ mod tests {
             b"$",
             b"A",
         ] {
-            assert_eq!(traced(topic), None);
+            assert_eq!(parse_trace(topic), None);
             assert_eq!(subject(topic), topic);
         }
     }

@@ -15,11 +15,11 @@ use crate::wire::rules::{Queue, Settings, Topic};
 
 /// The most settings that are listed as differing between members. If more differ, they probably
 /// have a common cause, such as a missing configuration file.
-const MOST_LISTED: usize = 32;
+const MAX_LISTED: usize = 32;
 
 /// The text about a setting that differs between members names at most this many nodes for each
 /// value of the setting.
-const MOST_NODES: usize = 5;
+const MAX_NODES: usize = 5;
 
 /// A member whose settings are compared.
 struct Compared<'a> {
@@ -28,7 +28,7 @@ struct Compared<'a> {
     flags: &'a Flags,
     min_copies: Option<u8>,
     /// If the member is absent: the time until its rules are forgotten.
-    left: Option<Time>,
+    expires_in: Option<Time>,
 }
 
 /// The value of a setting, as a number for comparing and as text for display. When topic rules are
@@ -46,7 +46,10 @@ enum Subject<'a> {
 impl MeshRules {
     /// Records the setting `min-copies` of a peer or of this node, to report it if members differ.
     pub(crate) fn handle_min_copies(&mut self, node: Instance, copies: u8) {
-        self.changes += u64::from(self.min_copies.insert(node, copies) != Some(copies));
+        let previous = self.min_copies.insert(node, copies);
+        if previous != Some(copies) {
+            self.changes += 1;
+        }
     }
 
     /// The settings that differ between members. An absent member is only listed if its value wins
@@ -62,13 +65,13 @@ impl MeshRules {
                 settings: &rules.settings,
                 flags,
                 min_copies: self.min_copies.get(&rules.version.instance).copied(),
-                left: until.map(|it| it.saturating_sub(now)),
+                expires_in: until.map(|it| it.saturating_sub(now)),
             });
 
         let mut members: Vec<Compared<'_>> = members.collect();
         members.sort_by_key(|it| it.name);
         let mut found = of_topics(&members);
-        members.retain(|it| it.left.is_none());
+        members.retain(|it| it.expires_in.is_none());
 
         let sizes = members.iter().map(|it| (it, size(it.settings.kept_size)));
         found.extend(compare(Subject::Node, "kept-size", sizes));
@@ -76,8 +79,8 @@ impl MeshRules {
             .iter()
             .filter_map(|it| Some((it, number(it.min_copies?.into()))));
         found.extend(compare(Subject::Node, "min-copies", copies));
-        found.extend(of_queues(&members).take(MOST_LISTED));
-        found.truncate(MOST_LISTED);
+        found.extend(of_queues(&members).take(MAX_LISTED));
+        found.truncate(MAX_LISTED);
         found
     }
 }
@@ -86,7 +89,7 @@ fn of_topics(members: &[Compared<'_>]) -> Vec<Difference> {
     let lists: Vec<&[Topic]> = members.iter().map(|it| &it.settings.topics[..]).collect();
     let mut found = Vec::new();
     for_each_prefix(&lists, |prefix, rules| {
-        if found.len() >= MOST_LISTED {
+        if found.len() >= MAX_LISTED {
             return;
         }
 
@@ -126,7 +129,9 @@ fn of_feed<'a>(
         let rule = rule.filter(|it| it.keep > 0)?;
         Some((member, member.flags.is_feed(rule)))
     });
-    keeping.clone().find(|(_, is_feed)| *is_feed)?;
+    if !keeping.clone().any(|(_, is_feed)| is_feed) {
+        return None;
+    }
 
     let value = |is_feed: bool| (u64::from(!is_feed), is_feed.to_string());
     let values = keeping.map(|(member, is_feed)| (member, value(is_feed)));
@@ -174,11 +179,12 @@ fn compare<'a>(
     for (member, value) in values {
         groups.entry(value).or_default().push(member);
     }
-    let highest = groups.last_key_value()?.0.clone();
-    let left: Option<Vec<Time>> = groups[&highest].iter().map(|it| it.left).collect();
-    let left = left.and_then(|times| times.into_iter().max());
+    let highest = groups.keys().next_back()?.clone();
+    let expires_in: Option<Vec<Time>> = groups[&highest].iter().map(|it| it.expires_in).collect();
+    let expires_in = expires_in.and_then(|times| times.into_iter().max());
     groups.retain(|value, members| {
-        members.retain(|it| it.left.is_none() || left.is_some() && *value == highest);
+        let lists_absent = expires_in.is_some() && *value == highest;
+        members.retain(|it| it.expires_in.is_none() || lists_absent);
         !members.is_empty()
     });
     if groups.len() < 2 {
@@ -187,7 +193,7 @@ fn compare<'a>(
 
     let side = |((_, value), members): (Value, Vec<&Compared<'_>>)| SettingValue {
         value,
-        absent: members.iter().all(|it| it.left.is_some()),
+        absent: members.iter().all(|it| it.expires_in.is_some()),
         nodes: members.iter().map(|it| shown(it.name)).collect(),
     };
     let (prefix, queue) = match subject {
@@ -195,13 +201,14 @@ fn compare<'a>(
         Subject::Topics(prefix) => (Some(shown(prefix)), None),
         Subject::Queue(name) => (None, Some(shown(name))),
     };
+    let (_, winner) = highest;
     let mut difference = Difference {
         setting: setting.into(),
-        applies: prefix.is_some().then_some(highest.1),
+        applies: prefix.is_some().then_some(winner),
         prefix,
         queue,
         values: groups.into_iter().rev().map(side).collect(),
-        ends_in_seconds: left.map(|it| it.as_secs()),
+        ends_in_seconds: expires_in.map(|it| it.as_secs()),
         text: String::new(),
     };
     difference.text = describe(&difference);
@@ -211,8 +218,8 @@ fn compare<'a>(
 /// A sentence such as `keep differs for the topics "STATE.": 1 at a b, 0 at c; 1 applies`.
 fn describe(difference: &Difference) -> String {
     let side = |side: &SettingValue| {
-        let nodes = side.nodes[..side.nodes.len().min(MOST_NODES)].join(" ");
-        let more = match side.nodes.len().saturating_sub(MOST_NODES) {
+        let nodes = side.nodes[..side.nodes.len().min(MAX_NODES)].join(" ");
+        let more = match side.nodes.len().saturating_sub(MAX_NODES) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
@@ -234,8 +241,11 @@ fn describe(difference: &Difference) -> String {
     let result = match (&difference.applies, difference.ends_in_seconds) {
         (None, _) => String::new(),
         (Some(value), None) => format!("; {value} applies"),
-        (Some(value), Some(left)) => {
-            format!("; {value} applies for another {} min", left.div_ceil(60))
+        (Some(value), Some(expires_in)) => {
+            format!(
+                "; {value} applies for another {} min",
+                expires_in.div_ceil(60)
+            )
         }
     };
 

@@ -55,7 +55,7 @@ impl Flags {
         ] {
             let numbered = (0..).zip(topics);
             let flagged = numbered.filter(|(_, it)| prefixes.contains(&it.prefix));
-            positions.extend(flagged.map(|it| flag.position(it.0)));
+            positions.extend(flagged.map(|(index, _)| flag.position(index)));
         }
         positions
     }

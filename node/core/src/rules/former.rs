@@ -14,7 +14,7 @@ use crate::wire::rules::{FormerRules, Topic, make_valid};
 
 /// The most removals of `keep` rules that a node remembers, so that they can be undone without
 /// losing last values. Beyond that, the earliest removal becomes final.
-const MOST_LISTS: usize = 16;
+const MAX_LISTS: usize = 16;
 
 /// The most bytes of recently removed topic rules that a node sends to a peer or writes to its
 /// disk. If there are more, the rules that were removed first are left out.
@@ -85,9 +85,10 @@ impl Former {
         let topics: Vec<_> = current.iter().map(Topic::of).collect();
         self.lists
             .retain(|list, until| now < *until && keeps_more(list, &topics));
-        while self.lists.len() > MOST_LISTS {
-            let earliest = self.lists.iter().min_by_key(|it| it.1);
-            let earliest = earliest.expect("there are too many").0.clone();
+        while self.lists.len() > MAX_LISTS {
+            let earliest = self.lists.iter().min_by_key(|(_, until)| **until);
+            let (earliest, _) = earliest.expect("there are too many");
+            let earliest = earliest.clone();
             self.lists.remove(&earliest);
         }
 
@@ -99,13 +100,13 @@ impl Former {
             let until = rules[1..]
                 .iter()
                 .zip(self.lists.values())
-                .filter(|it| keeps(*it.0))
-                .map(|it| *it.1)
+                .filter(|(rule, _)| keeps(**rule))
+                .map(|(_, until)| *until)
                 .max();
             let rule = rules[0].and_then(|rule| current.iter().find(|it| it.prefix == rule.prefix));
             // An edge no longer needs its copies of topics that have become feeds at its hub.
             let is_kept = keeps(rules[0]) || rule.is_some_and(|it| it.is_feed);
-            if let Some(until) = until.filter(|_| !is_kept) {
+            if !is_kept && let Some(until) = until {
                 self.removed.insert(prefix.into(), until);
                 return applied.push(TopicRule {
                     is_removed: true,

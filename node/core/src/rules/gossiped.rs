@@ -65,21 +65,27 @@ impl MeshRules {
             .iter()
             .filter_map(|it| self.read(&it.record))
             .collect();
-        self.gossiping = all.iter().map(|it| it.0.version.instance).collect();
+        self.gossiping = all
+            .iter()
+            .map(|(rules, _)| rules.version.instance)
+            .collect();
         all
     }
 
     fn read(&self, record: &[u8]) -> Option<(MemberRules, Positions)> {
         let member = Member::decode(record).ok()?;
         let decoded = bincode::decode_from_slice::<Field, _>(member.rules(), encoding());
+        let (field, _) = decoded.ok()?;
         let Field {
             revision,
             topics,
             positions,
-        } = decoded.ok()?.0;
+        } = field;
         let known = self.others.get(&member.id.0);
         let mut flags = Flags::read(&topics, &positions);
-        known.iter().for_each(|it| flags.extend(&it.flags));
+        if let Some(known) = known {
+            flags.extend(&known.flags);
+        }
 
         let before = known.map_or(&[][..], |it| &it.rules.settings.topics);
         let topics: Vec<_> = merge(&[before, &topics]).iter().map(Topic::of).collect();

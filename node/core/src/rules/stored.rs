@@ -47,7 +47,8 @@ impl MeshRules {
                 (rules, Positions::new())
             });
 
-        let keeps = |it: &(MemberRules, _)| it.0.settings.topics.iter().any(|it| it.keep > 0);
+        let keeps =
+            |(rules, _): &(MemberRules, _)| rules.settings.topics.iter().any(|it| it.keep > 0);
         let mut all = Vec::new();
         for stored in members.chain(merged).filter(keeps) {
             let bytes = bincode::encode_to_vec(stored, encoding());

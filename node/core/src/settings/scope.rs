@@ -25,9 +25,12 @@ impl Scope {
     /// group.
     pub(crate) fn of(rule: &ClientRule, right: Right) -> Option<Self> {
         let of = |right| rule.prefixes(right).map(<[String]>::to_vec);
-        let groups = (right == Right::Work).then(|| of(Right::Subscribe));
+        let groups = if right == Right::Work {
+            of(Right::Subscribe)
+        } else {
+            None
+        };
         let names = of(right);
-        let groups = groups.flatten();
         (names.is_some() || groups.is_some()).then_some(Self { names, groups })
     }
 
@@ -76,12 +79,15 @@ impl Shares {
                 };
                 let prefixes = rule.prefixes(*right).unwrap_or_default().iter();
                 for prefix in prefixes.filter(|it| !it.is_empty()) {
-                    let share = listed.shares.entry(prefix.clone().into());
-                    has_names |= *share.or_insert(all.len) == all.len;
+                    let entry = listed.shares.entry(prefix.clone().into());
+                    let share = *entry.or_insert(all.len);
+                    has_names |= share == all.len;
                     listed.lengths.insert(prefix.len());
                 }
             }
-            all.len += usize::from(has_names);
+            if has_names {
+                all.len += 1;
+            }
         }
         all
     }

@@ -31,9 +31,13 @@ pub enum RuleSubject<'a> {
 impl<'a> RuleSubject<'a> {
     /// Decodes what a rule applies to from the rule's `name` field.
     pub fn of(rule_name: &'a str) -> Self {
-        let prefix = rule_name.strip_prefix(PREFIX).map(Self::Prefix);
-        let group = rule_name.strip_prefix(GROUP).map(Self::Group);
-        prefix.or(group).unwrap_or(Self::Name(rule_name))
+        if let Some(prefix) = rule_name.strip_prefix(PREFIX) {
+            Self::Prefix(prefix)
+        } else if let Some(group) = rule_name.strip_prefix(GROUP) {
+            Self::Group(group)
+        } else {
+            Self::Name(rule_name)
+        }
     }
 
     /// Encodes this name, prefix or group as the `name` field of a rule.
@@ -88,9 +92,11 @@ impl<'a> RuleSubject<'a> {
     /// Whether this is a prefix that matches everything which `other` matches. A prefix of queues
     /// matches no groups.
     pub fn covers(self, other: RuleSubject<'_>) -> bool {
+        let (_, prefix) = self.setting();
+        let (_, other_text) = other.setting();
         matches!(self, Self::Prefix(_))
             && self.is_for_groups() == other.is_for_groups()
-            && other.setting().1.starts_with(self.setting().1)
+            && other_text.starts_with(prefix)
     }
 
     /// Whether this is a group, or a prefix of groups.

@@ -112,6 +112,7 @@ impl QueuePolicy {
 
     /// The name of the policy in configuration files.
     pub fn name(self) -> &'static str {
-        Self::ALL[self as usize].0
+        let (name, _) = Self::ALL[self as usize];
+        name
     }
 }

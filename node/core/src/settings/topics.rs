@@ -25,7 +25,8 @@ impl TopicOrder {
 
     /// The name of the order in configuration files.
     pub fn name(self) -> &'static str {
-        Self::ALL[self as usize].0
+        let (name, _) = Self::ALL[self as usize];
+        name
     }
 }
 

@@ -42,17 +42,18 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 /// Parses a duration such as `250ms`, `1.5s`, `1m30s` or `7d`. A number without a unit is an error.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let mut rest = text.trim();
-    let mut sum = Some(0);
+    let refusal = "must be a duration with its unit, such as 250ms, 5s, 1m30s or 7d";
+    let mut sum: u64 = 0;
     loop {
         let unit = rest.find(char::is_alphabetic).unwrap_or(rest.len());
         let next = rest[unit..].find(|c: char| c.is_ascii_digit());
         let (part, later) = rest.split_at(next.map_or(rest.len(), |it| unit + it));
-        let both = sum.zip(scaled(part, &DURATION_UNITS));
+        let millis = scaled(part, &DURATION_UNITS).ok_or(refusal)?;
+        sum = sum.checked_add(millis).ok_or(refusal)?;
+
         rest = later;
-        sum = both.and_then(|(sum, part)| part.checked_add(sum));
         if rest.is_empty() {
-            let refusal = "must be a duration with its unit, such as 250ms, 5s, 1m30s or 7d";
-            return sum.map(Duration::from_millis).ok_or_else(|| refusal.into());
+            return Ok(Duration::from_millis(sum));
         }
     }
 }
@@ -88,7 +89,9 @@ fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));
     let unit = unit.trim_start();
-    let (_, factor) = units.iter().find(|it| it.0.eq_ignore_ascii_case(unit))?;
+    let (_, factor) = units
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
     let Some((whole, fraction)) = number.split_once('.').filter(|_| *factor > 1) else {
         return number.parse::<u64>().ok()?.checked_mul(*factor);
     };

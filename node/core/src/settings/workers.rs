@@ -61,10 +61,10 @@ impl ServiceRule {
 
     /// An error text if the `deadline` that a requester has chosen exceeds the service's maximum.
     pub(crate) fn refuses_deadline(&self, deadline: Duration) -> Option<String> {
-        let most = self.max_deadline.unwrap_or(self.deadline);
-        (deadline > most).then(|| {
+        let max = self.max_deadline.unwrap_or(self.deadline);
+        (deadline > max).then(|| {
             format!(
-                "a deadline of {deadline:?} is above this service's maximum of {most:?}: choose a \
+                "a deadline of {deadline:?} is above this service's maximum of {max:?}: choose a \
                  shorter one, or raise `max-deadline` in the [[service]] rule of the nodes"
             )
         })
@@ -230,7 +230,10 @@ impl WorkQueueRule {
     /// (the setting `outage`). It defaults to zero if the rule sets `attempts`, because the user
     /// may rely on that exact number of attempts.
     pub fn max_outage(&self) -> Duration {
-        let default = self.own_attempts().map_or(OUTAGE, |_| Duration::ZERO);
+        let default = match self.own_attempts() {
+            Some(_) => Duration::ZERO,
+            None => OUTAGE,
+        };
         self.jobs.outage.unwrap_or(default)
     }
 
@@ -242,9 +245,11 @@ impl WorkQueueRule {
         if has_credit {
             return self.absence;
         }
-        let is_own = matches!(RuleSubject::of(&self.name), RuleSubject::Group(_));
-        self.absence_without_acks
-            .or(self.absence.filter(|_| is_own))
+        let is_for_one_group = matches!(RuleSubject::of(&self.name), RuleSubject::Group(_));
+        match self.absence_without_acks {
+            None if is_for_one_group => self.absence,
+            absence => absence,
+        }
     }
 
     /// How long tasks may wait or keep failing before a finding reports it.

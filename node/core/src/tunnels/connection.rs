@@ -189,13 +189,15 @@ impl Connection {
         let credit = self
             .target
             .saturating_sub(self.unwritten + self.peer_credit);
-        (self.phase == Phase::Open && credit >= self.target / 4).then(|| {
-            self.peer_credit += credit;
-            invariant("a tunnel grants no more credit than it can buffer", || {
-                self.unwritten + self.peer_credit <= MAX_CREDIT_BYTES
-            });
-            credit as u32
-        })
+        if self.phase != Phase::Open || credit < self.target / 4 {
+            return None;
+        }
+
+        self.peer_credit += credit;
+        invariant("a tunnel grants no more credit than it can buffer", || {
+            self.unwritten + self.peer_credit <= MAX_CREDIT_BYTES
+        });
+        Some(credit as u32)
     }
 
     /// Closes this end of the connection. Returns `false` if it was closed already.

@@ -101,19 +101,20 @@ impl Offers {
 
 impl Offer {
     fn observe(&mut self, router: &Router, group: &str) {
-        self.front = ranks(router, group).fold(self.front, |front, it| front.min(it.0));
+        self.front = ranks(router, group).fold(self.front, |front, (rank, _)| front.min(rank));
     }
 
     fn move_to(&mut self, router: &mut Router, group: &str, rank: i64) {
         if rank != self.rank {
             router.announce(&text(group, rank));
-            router.retract(&text(group, std::mem::replace(&mut self.rank, rank)));
+            router.retract(&text(group, self.rank));
+            self.rank = rank;
         }
     }
 }
 
 fn back(router: &Router, group: &str) -> i64 {
-    ranks(router, group).fold(0, |back, it| back.max(it.0.saturating_add(1)))
+    ranks(router, group).fold(0, |back, (rank, _)| back.max(rank.saturating_add(1)))
 }
 
 /// The other nodes, alive or dead, that offer a group of tunnels, each with its rank. The live node

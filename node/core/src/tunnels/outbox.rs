@@ -80,14 +80,14 @@ impl Outbox {
     }
 
     fn take_piece(&mut self) -> Option<Message> {
-        let most = self.window.piece_bytes()?;
+        let max_bytes = self.window.piece_bytes()?;
         let mut turns = self.queues.range(self.next_end..).chain(&self.queues);
-        let end = *turns.next()?.0;
+        let (&end, _) = turns.next()?;
         self.next_end = end.wrapping_next();
         let queue = self.queues.get_mut(&end)?;
         let message = match queue.front_mut()? {
-            Message::Data(_, body) if body.len() > most => {
-                Message::Data(end, body.0.split_to(most).into())
+            Message::Data(_, body) if body.len() > max_bytes => {
+                Message::Data(end, body.0.split_to(max_bytes).into())
             }
             _ => queue.pop_front()?,
         };

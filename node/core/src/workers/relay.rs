@@ -69,6 +69,14 @@ pub(crate) struct Reporter {
     pub(crate) scope: Option<Arc<Scope>>,
 }
 
+impl Reporter {
+    /// The node at which the worker has reported.
+    fn node(&self) -> Instance {
+        let (node, _) = self.at;
+        node
+    }
+}
+
 /// The most recent reports of workers that this node has forwarded to other nodes, oldest first.
 /// They are sent again when a new session with a peer begins.
 #[derive(Debug)]
@@ -93,7 +101,7 @@ impl<Id: Copy> Recent<Id> {
     pub(crate) fn for_peer(&self, peer: Instance) -> Vec<(Reporter, Id)> {
         self.0
             .iter()
-            .filter(|(by, _)| by.at.0 != peer)
+            .filter(|(by, _)| by.node() != peer)
             .cloned()
             .collect()
     }
@@ -115,12 +123,17 @@ pub(crate) fn handle_reports<P: Pattern>(
 
     let mut found = None;
     reports.retain(|report| {
-        if worker.is_some_and(|worker| workers.apply(context, worker, report)) {
+        if let Some(worker) = worker
+            && workers.apply(context, worker, report)
+        {
             return false;
         }
-        let holder = workers.holder_of(report);
-        found = holder.or(found);
-        holder.is_none_or(|holder| !workers.apply(context, holder, report))
+        let Some(holder) = workers.holder_of(report) else {
+            return true;
+        };
+        found = Some(holder);
+        let is_applied = workers.apply(context, holder, report);
+        !is_applied
     });
     if let Some(client) = found {
         workers.pair(context, client, by.at);
@@ -149,7 +162,7 @@ pub(crate) fn send_to_all<P: Pattern>(
         .live()
         .iter()
         .copied()
-        .filter(|node| *node != by.at.0)
+        .filter(|node| *node != by.node())
         .collect();
     others.sort_unstable();
     for node in others {

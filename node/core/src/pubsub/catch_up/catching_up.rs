@@ -42,11 +42,11 @@ struct Reading {
     is_ready: bool,
     /// The partitions in which a newly published message was skipped for this client, because the
     /// last values that it still waited for were expected to include that message.
-    left_out: PartitionSet,
+    skipped: PartitionSet,
     /// Whether the client may have received the last values before, from this node or another. If
     /// so, newly published messages are delivered even during the read, because the last values
     /// would include only the latest of them.
-    is_again: bool,
+    may_have_read: bool,
     /// Whether this read sends a watcher another snapshot of its last values. Such a read delivers
     /// only the newest message of each topic.
     is_repeated: bool,
@@ -59,7 +59,7 @@ pub(crate) struct CatchingUp {
     clients: BTreeMap<ClientId, BTreeMap<Vec<u8>, Reading>>,
     /// For each request for a page of last values, the client and the subscribed prefix that the
     /// page is for.
-    asked: HashMap<FetchId, (ClientId, Vec<u8>), FixedState>,
+    requests: HashMap<FetchId, (ClientId, Vec<u8>), FixedState>,
     last_id: u64,
     large: LargeValues,
     owners: arrival::Owners,
@@ -70,8 +70,8 @@ impl Reading {
         Self {
             reader: Reader::new(prefix, PartitionSet::all()),
             is_ready: false,
-            left_out: PartitionSet::default(),
-            is_again: false,
+            skipped: PartitionSet::default(),
+            may_have_read: false,
             is_repeated: false,
         }
     }
@@ -128,7 +128,7 @@ impl CatchingUp {
 
     /// Notes that a client is not given a new message, because the last values that it has yet to
     /// read will include that message.
-    fn note_left_out(&mut self, client: ClientId, partition: PartitionId, topic: &[u8]) {
+    fn note_skipped(&mut self, client: ClientId, partition: PartitionId, topic: &[u8]) {
         let Some(readings) = self.clients.get_mut(&client) else {
             return;
         };
@@ -136,7 +136,7 @@ impl CatchingUp {
             if let Some(reading) = readings.get_mut(prefix)
                 && reading.reader.pending.contains(partition)
             {
-                reading.left_out.insert(partition);
+                reading.skipped.insert(partition);
             }
         }
     }
@@ -144,8 +144,8 @@ impl CatchingUp {
     /// Schedules the unanswered requests for last values to `node` to be sent again. A new session
     /// to or from that node begins, so the requests or their answers may be lost.
     pub(crate) fn handle_session(&mut self, node: Instance) {
-        for (_, it) in self.clients.values_mut().flatten() {
-            it.reader.handle_session(node);
+        for (_, reading) in self.clients.values_mut().flatten() {
+            reading.reader.handle_session(node);
         }
     }
 
@@ -157,7 +157,7 @@ impl CatchingUp {
         };
         prefixes_of(topic)
             .filter_map(|prefix| readings.get(prefix))
-            .any(|it| it.is_again && it.reader.pending.contains(partition))
+            .any(|it| it.may_have_read && it.reader.pending.contains(partition))
     }
 
     /// Whether any of a client's subscriptions that match `topic` has received the last values of
@@ -173,8 +173,8 @@ impl CatchingUp {
             return true;
         };
         prefixes_of(topic).any(|prefix| {
-            let is_open = |it: &Reading| it.reader.pending.contains(partition);
-            subscribes(prefix) && !readings.get(prefix).is_some_and(is_open)
+            let is_pending = |reading: &Reading| reading.reader.pending.contains(partition);
+            subscribes(prefix) && !readings.get(prefix).is_some_and(is_pending)
         })
     }
 }
@@ -195,12 +195,12 @@ pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(
         let ready: Vec<Vec<u8>> = readings
             .into_iter()
             .flatten()
-            .filter(|it| !it.1.is_ready)
-            .map(|it| it.0)
-            .filter(|it| is_ready(it))
-            .cloned()
+            .filter(|(prefix, reading)| !reading.is_ready && is_ready(prefix))
+            .map(|(prefix, _)| prefix.clone())
             .collect();
-        ready.iter().for_each(|it| start(context, client, it));
+        for prefix in &ready {
+            start(context, client, prefix);
+        }
     }
 }
 
@@ -229,7 +229,7 @@ fn stand_by(context: &mut Context, client: ClientId) {
             reading.reader = Reader::new(prefix.clone(), PartitionSet::all());
             reading.is_ready = false;
         }
-        reading.is_again = true;
+        reading.may_have_read = true;
     }
 
     if let Some(state) = context.clients.get_mut(client) {
@@ -248,7 +248,7 @@ pub(crate) fn read_again(context: &mut Context, client: ClientId) {
     };
     for prefix in state.take_read_elsewhere() {
         let reading = Reading {
-            is_again: true,
+            may_have_read: true,
             ..Reading::new(prefix.clone())
         };
         let readings = context.catching_up.clients.entry(client).or_default();
@@ -260,7 +260,7 @@ pub(crate) fn read_again(context: &mut Context, client: ClientId) {
 /// getting newly published messages meanwhile.
 pub(super) fn repeat(context: &mut Context, client: ClientId, prefixes: &BTreeSet<Vec<u8>>) {
     let reading = |prefix: &Vec<u8>| Reading {
-        is_again: true,
+        may_have_read: true,
         is_repeated: true,
         ..Reading::new(prefix.clone())
     };
@@ -284,7 +284,8 @@ pub(super) fn may_be_ahead(context: &Context, client: ClientId) -> bool {
         .get(&client)
         .into_iter()
         .flatten();
-    context.snapshots.is_watcher(client) && readings.any(|it| it.1.is_again && it.1.is_ready)
+    context.snapshots.is_watcher(client)
+        && readings.any(|(_, reading)| reading.may_have_read && reading.is_ready)
 }
 
 /// Starts to request the last values for a client's subscription, which all nodes must know by now.
@@ -303,11 +304,13 @@ pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
 
 /// Whether a client's queue has room for more pages of last values.
 pub(crate) fn has_room(context: &Context, client: ClientId) -> bool {
-    match context.snapshots.is_watcher(client) {
+    if context.snapshots.is_watcher(client) {
         // For a watcher, count only the queued bytes of snapshots and resent values. If newly
         // published messages counted too, a flood of them could keep the snapshot from finishing.
-        true => snapshots::unread_bytes(context, client) < READ_AHEAD_BYTES,
-        false => context.clients.waiting(client).1 < READ_AHEAD_BYTES,
+        snapshots::unread_bytes(context, client) < READ_AHEAD_BYTES
+    } else {
+        let (_, queued_bytes) = context.clients.waiting(client);
+        queued_bytes < READ_AHEAD_BYTES
     }
 }
 
@@ -332,17 +335,22 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     };
     let range = only.map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
     let readings = readings.range_mut::<[u8], _>(range);
-    for (prefix, reading) in readings.filter(|it| it.1.is_ready) {
+    for (prefix, reading) in readings.filter(|(_, reading)| reading.is_ready) {
         // For a watcher's repeated snapshot, read this node's own values only after the other nodes
         // have answered. This node may be cut off, and its values outdated.
         let skips_own = reading.is_repeated && (only.is_some() || reading.reader.is_waiting());
-        let nodes = nodes[..nodes.len() - usize::from(skips_own)]
-            .iter()
-            .copied();
+        let count = if skips_own {
+            nodes.len() - 1
+        } else {
+            nodes.len()
+        };
+        let nodes = nodes[..count].iter().copied();
         let mut last_id = kind.id(catching_up.last_id);
         for (node, fetch) in reading.reader.ask(nodes, &mut last_id, context.now) {
             catching_up.last_id += 1;
-            catching_up.asked.insert(fetch.id, (client, prefix.clone()));
+            catching_up
+                .requests
+                .insert(fetch.id, (client, prefix.clone()));
             let fetch = Output::Inner(Inner::Fetch(node, fetch));
             context.outputs.push_back(fetch);
         }
@@ -358,8 +366,8 @@ pub(crate) fn handle_ring(context: &mut Context) {
         .map(|it| it.instance())
         .chain([context.me])
         .collect();
-    for (_, it) in context.catching_up.clients.values_mut().flatten() {
-        it.reader.handle_ring(&live);
+    for (_, reading) in context.catching_up.clients.values_mut().flatten() {
+        reading.reader.handle_ring(&live);
     }
     retry(context);
 }
@@ -367,8 +375,10 @@ pub(crate) fn handle_ring(context: &mut Context) {
 /// Repeats the requests for last values that new subscriptions still lack, if an answer is overdue
 /// or no node has answered as a partition's owner.
 pub(crate) fn retry(context: &mut Context) {
-    let CatchingUp { clients, asked, .. } = &mut context.catching_up;
-    asked.retain(|id, (client, prefix)| {
+    let CatchingUp {
+        clients, requests, ..
+    } = &mut context.catching_up;
+    requests.retain(|id, (client, prefix)| {
         let reading = clients.get(client).and_then(|all| all.get(prefix));
         reading.is_some_and(|it| it.reader.is_waiting_for(*id))
     });
@@ -423,7 +433,7 @@ pub(crate) fn has_read_except(
 
 /// Returns those of the clients `ids` that get a newly published message on a topic with `keep`.
 /// The other clients still wait for the partition's last values, which will include the message.
-pub(crate) fn that_have_read(
+pub(crate) fn live_recipients(
     context: &mut Context,
     ids: &[u32],
     partition: PartitionId,
@@ -431,15 +441,15 @@ pub(crate) fn that_have_read(
 ) -> Vec<u32> {
     let clients = &context.clients;
     let catching_up = &mut context.catching_up;
-    let has_read = |id: &u32| {
+    let gets_message = |id: &u32| {
         let client = ClientId(*id);
         let subscribes = |prefix: &[u8]| clients.subscribes(client, prefix);
         let has_read = catching_up.has_read(client, partition, topic, subscribes);
         if !has_read {
-            catching_up.note_left_out(client, partition, topic);
+            catching_up.note_skipped(client, partition, topic);
         }
         let reads_again = || catching_up.reads_again(client, partition, topic);
         has_read || clients.is_elsewhere(client) || reads_again()
     };
-    ids.iter().copied().filter(has_read).collect()
+    ids.iter().copied().filter(gets_message).collect()
 }

@@ -208,9 +208,8 @@ impl Latest {
             // `by_partition` lists it. The partition in `topic` comes from another node, and a
             // wrong one would corrupt that index.
             let partition = known.partition;
-            return Some(Some(
-                std::mem::replace(known, Value { partition, ..value }).digest,
-            ));
+            let previous = std::mem::replace(known, Value { partition, ..value });
+            return Some(Some(previous.digest));
         }
 
         let shared: TopicName = name.into();
@@ -242,8 +241,8 @@ impl Latest {
     ) -> impl Iterator<Item = &[u8]> {
         self.by_partition
             .range((partition, prefix.into())..)
-            .take_while(move |it| it.0 == partition && it.1.starts_with(prefix))
-            .map(|it| &it.1[..])
+            .take_while(move |(id, name)| *id == partition && name.starts_with(prefix))
+            .map(|(_, name)| &name[..])
     }
 
     /// Builds a message that tells subscribers that a topic is deleted. It has one frame if the
@@ -283,11 +282,11 @@ impl Latest {
     fn forget_oldest(&mut self) {
         let mut versions: Vec<u64> = self.topics.values().map(|it| it.version).collect();
         let quarter = versions.len() / 4;
-        let newest = *versions.select_nth_unstable(quarter).1;
-        self.topics.retain(|_, it| it.version > newest);
+        let (_, &mut cutoff, _) = versions.select_nth_unstable(quarter);
+        self.topics.retain(|_, value| value.version > cutoff);
         self.names.retain(|it| self.topics.contains_key(it));
         self.by_partition
-            .retain(|it| self.topics.contains_key(&it.1));
+            .retain(|(_, name)| self.topics.contains_key(name));
         self.bytes = self.topics.keys().map(|name| cost(name)).sum();
     }
 }

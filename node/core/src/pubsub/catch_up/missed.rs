@@ -18,19 +18,19 @@ use crate::wire::{PartitionId, PartitionSet};
 /// The most topics with missed values that are tracked for all subscribers together: about 100 MiB.
 /// Beyond that, only a topic's partition is noted. The subscriber then gets all its last values in
 /// that partition again, even those that it has.
-const MOST_TOPICS: usize = 1_000_000;
+const MAX_TOPICS: usize = 1_000_000;
 
 /// When a subscriber misses a deletion, the whole message is stored. Its size divided by this
-/// number is how many topics it counts as towards [`MOST_TOPICS`].
+/// number is how many topics it counts as towards [`MAX_TOPICS`].
 const TOPIC_BYTES: usize = 100;
 
 /// About how many of a subscriber's missed topics are scanned at a time to choose the partitions to
 /// read again. The limit keeps a slow subscriber from delaying the others.
-const MOST_SEARCHED: usize = 10_000;
+const MAX_SEARCHED: usize = 10_000;
 
 /// How many partitions are read again at a time for a subscriber, if it is unknown which of their
 /// values it has missed. The limit is not in bytes, because their size is unknown, too.
-const WHOLE_AT_ONCE: usize = 64;
+const MAX_WHOLE_PARTITIONS: usize = 64;
 
 /// Identifies a topic by its partition and the hash of its name.
 pub(crate) type Key = (PartitionId, Digest);
@@ -130,9 +130,10 @@ impl Missed {
         let mut replaced = held.replaced();
         for_each_key(held, |key, first, last| {
             let before = replaced.next().flatten();
-            let known = self.topics.get(&key).filter(|it| it.until == 0);
-            let start = known.map_or_else(|| Start::At(Digest::of(first)), |it| it.start);
-            let before = known.map_or(before, |it| it.before);
+            let (start, before) = match self.topics.get(&key) {
+                Some(known) if known.until == 0 => (known.start, known.before),
+                _ => (Start::At(Digest::of(first)), before),
+            };
             self.insert(key, Gap::last(start, last.len(), at, before));
             self.note_message(key, last);
         });
@@ -219,19 +220,26 @@ impl Missed {
     /// The deletion messages that the subscriber has missed in a partition. Their topics may have
     /// got new values since.
     pub(crate) fn deletions_in(&self, partition: PartitionId) -> impl Iterator<Item = &[u8]> {
-        self.deletions.range(keys_of(partition)).map(|it| &it.1[..])
+        self.deletions
+            .range(keys_of(partition))
+            .map(|(_, message)| &message[..])
     }
 
     /// Cancels the resend of a topic's missed messages if the subscriber already has the current
     /// `value`, as after a merge that restores an old value. Returns whether it was cancelled.
     /// `start` is the position of the front of the subscriber's queue.
     pub(crate) fn cancel(&mut self, key: Key, value: Option<Digest>, start: u64) -> bool {
-        let is_it = |it: &Gap| it.before == Some(value) && it.is_open(start);
-        let is_it = self.topics.get(&key).is_some_and(is_it) && !self.lacks_whole(key.0);
-        if is_it {
-            self.remove(key);
+        let Some(gap) = self.topics.get(&key) else {
+            return false;
+        };
+        let (partition, _) = key;
+        let has_value = gap.before == Some(value) && gap.is_open(start);
+        if !has_value || self.lacks_whole(partition) {
+            return false;
         }
-        is_it
+
+        self.remove(key);
+        true
     }
 
     /// Notes that the subscriber may have missed any last value, so that all of them are resent.
@@ -289,8 +297,9 @@ impl Missed {
         let mut bytes = 0;
         let mut last = None;
         for (searched, ((partition, _), gap)) in topics.enumerate() {
-            let is_next = last.replace(*partition) != Some(*partition);
-            if is_next && (bytes >= most || searched >= MOST_SEARCHED) {
+            let starts_partition = last != Some(*partition);
+            last = Some(*partition);
+            if starts_partition && (bytes >= most || searched >= MAX_SEARCHED) {
                 self.next = *partition;
                 return chosen;
             }
@@ -305,7 +314,7 @@ impl Missed {
             .iter()
             .filter(|it| *it >= from)
             .chain(self.whole.iter().take_while(|it| *it < from));
-        for partition in whole.take(WHOLE_AT_ONCE) {
+        for partition in whole.take(MAX_WHOLE_PARTITIONS) {
             chosen.insert(partition);
             self.next = partition.wrapping_next();
         }
@@ -351,7 +360,8 @@ impl Missed {
         } else if self.count.add(1) {
             self.topics.insert(key, gap);
         } else {
-            self.whole.insert(key.0);
+            let (partition, _) = key;
+            self.whole.insert(partition);
         }
     }
 
@@ -375,10 +385,12 @@ impl Drop for Missed {
 
 impl Count {
     /// Adds `topics` to the number of topics that are tracked for all subscribers. Returns `false`
-    /// and adds nothing if the sum would exceed [`MOST_TOPICS`].
+    /// and adds nothing if the sum would exceed [`MAX_TOPICS`].
     fn add(&self, topics: usize) -> bool {
-        let has_room = self.0.get() + topics <= MOST_TOPICS;
-        self.0.set(self.0.get() + topics * usize::from(has_room));
+        let has_room = self.0.get() + topics <= MAX_TOPICS;
+        if has_room {
+            self.0.set(self.0.get() + topics);
+        }
         has_room
     }
 
@@ -453,7 +465,7 @@ mod tests {
     #[test]
     fn beyond_the_limit_whole_partitions_are_remembered() {
         let count = Count::default();
-        count.0.set(MOST_TOPICS - 1);
+        count.0.set(MAX_TOPICS - 1);
         let mut missed = Missed::new(&count);
         for partition in [3, 5] {
             missed.add(
@@ -474,6 +486,6 @@ mod tests {
             [3, 5].map(PartitionId::new).into_iter().collect()
         );
         drop(missed);
-        assert_eq!(count.0.get(), MOST_TOPICS - 1);
+        assert_eq!(count.0.get(), MAX_TOPICS - 1);
     }
 }

@@ -16,13 +16,13 @@ pub(crate) struct Reader {
     /// The partitions whose last values have not arrived yet.
     pub(crate) pending: PartitionSet,
     /// For each node, the ids of the requests for pages that it has not answered.
-    asked: BTreeMap<Instance, Vec<FetchId>>,
+    requests: BTreeMap<Instance, Vec<FetchId>>,
     /// When this reader last requested or received a page.
     active_at: Option<Time>,
     /// How long to wait for a page before all nodes are asked again. The time doubles with each
     /// retry. Pages can be slow because many subscribers read at once, and more requests would slow
     /// them further.
-    patience: Time,
+    timeout: Time,
     /// For each partition, when this reader first ignored a page as outdated. Such pages probably
     /// come from a former owner, and are ignored only for a limited time.
     ignored: BTreeMap<PartitionId, Time>,
@@ -35,9 +35,9 @@ impl Reader {
         Self {
             prefix,
             pending,
-            asked: BTreeMap::new(),
+            requests: BTreeMap::new(),
             active_at: None,
-            patience: READ_RETRY_AFTER,
+            timeout: READ_RETRY_AFTER,
             ignored: BTreeMap::new(),
             more: BTreeSet::new(),
         }
@@ -63,25 +63,27 @@ impl Reader {
         last_id: &mut FetchId,
         now: Time,
     ) -> Vec<(Instance, Fetch)> {
-        let since = |at| now.saturating_sub(at);
-        let is_late = |after| self.active_at.is_none_or(|at| since(at) >= after);
-        let has_no_owner = self.more.is_empty() && self.asked.is_empty();
-        let is_lost = !self.asked.is_empty() && is_late(self.patience);
+        let is_idle_for = |duration| match self.active_at {
+            Some(at) => now.saturating_sub(at) >= duration,
+            None => true,
+        };
+        let has_no_owner = self.more.is_empty() && self.requests.is_empty();
+        let has_timed_out = !self.requests.is_empty() && is_idle_for(self.timeout);
         let mut to = std::mem::take(&mut self.more);
-        if has_no_owner && is_late(READ_TICK) || is_lost {
+        if (has_no_owner && is_idle_for(READ_TICK)) || has_timed_out {
             // On the first attempt or a retry, ask all nodes, because any of them may own the
             // unread partitions by now.
             to = nodes.collect();
         }
 
-        if is_lost {
-            self.patience *= 2;
+        if has_timed_out {
+            self.timeout *= 2;
         }
         self.more.extend(to.iter().filter(|node| !may_ask(**node)));
 
         let ask = |node| {
             *last_id = last_id.next();
-            self.asked.entry(node).or_default().push(*last_id);
+            self.requests.entry(node).or_default().push(*last_id);
             self.active_at = Some(now);
             let fetch = Fetch {
                 id: *last_id,
@@ -110,34 +112,34 @@ impl Reader {
     /// Handles a change of the ring. Stops waiting for pages from nodes that are not in `live`.
     /// Schedules requests to the live nodes, which may have taken over unread partitions.
     pub(crate) fn handle_ring(&mut self, live: &BTreeSet<Instance>) {
-        self.asked.retain(|node, _| live.contains(node));
-        let others = live.iter().filter(|it| !self.asked.contains_key(it));
+        self.requests.retain(|node, _| live.contains(node));
+        let others = live.iter().filter(|it| !self.requests.contains_key(it));
         self.more = others.copied().collect();
     }
 
     /// Schedules another request to `node` if a page from it is outstanding. A new session to or
     /// from that node begins, so the request or the page may be lost.
     pub(crate) fn handle_session(&mut self, node: Instance) {
-        if self.asked.contains_key(&node) {
+        if self.requests.contains_key(&node) {
             self.more.insert(node);
-            self.patience = READ_RETRY_AFTER;
+            self.timeout = READ_RETRY_AFTER;
         }
     }
 
     /// Whether `page` answers an open request that this reader has sent to the node `from`.
     pub(crate) fn has_asked_for(&self, from: Instance, page: &Page) -> bool {
-        let asked = self.asked.get(&from);
-        asked.is_some_and(|ids| ids.contains(&page.id))
+        let requests = self.requests.get(&from);
+        requests.is_some_and(|ids| ids.contains(&page.id))
     }
 
     /// Whether this reader still waits for the page that answers the request `id`.
     pub(crate) fn is_waiting_for(&self, id: FetchId) -> bool {
-        self.asked.values().flatten().any(|it| *it == id)
+        self.requests.values().flatten().any(|it| *it == id)
     }
 
     /// Whether this reader still waits for a page from any node.
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.asked.is_empty()
+        !self.requests.is_empty()
     }
 
     /// Handles a page of last values, and returns the partitions that now count as read.
@@ -164,10 +166,10 @@ impl Reader {
             }
         }
 
-        if let Some(ids) = self.asked.get_mut(&from) {
+        if let Some(ids) = self.requests.get_mut(&from) {
             ids.retain(|id| *id > page.id);
             if ids.is_empty() {
-                self.asked.remove(&from);
+                self.requests.remove(&from);
             }
         }
 
@@ -194,8 +196,8 @@ mod tests {
     /// Lets the reader request a page at the time `seconds`. Returns the id of the request, or
     /// `None` if no request is due.
     fn ask(reader: &mut Reader, last_id: &mut FetchId, seconds: u64) -> Option<FetchId> {
-        let asked = reader.ask([OWNER].into_iter(), last_id, Time::from_secs(seconds));
-        asked.first().map(|(_, fetch)| fetch.id)
+        let requests = reader.ask([OWNER].into_iter(), last_id, Time::from_secs(seconds));
+        requests.first().map(|(_, fetch)| fetch.id)
     }
 
     #[test]

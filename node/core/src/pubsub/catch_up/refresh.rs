@@ -95,7 +95,7 @@ struct Request {
     /// answer must not undo changes that were made after that version.
     version: u64,
     sent_at: Time,
-    patience: Time,
+    timeout: Time,
 }
 
 impl Refresh {
@@ -251,15 +251,16 @@ pub(crate) fn handle_tick(context: &mut Context) {
         refresh.retry_at = context.now + STALE_PAGE_RETRY_EVERY;
     }
 
-    let behind = context.clients.iter_mut().filter_map(|(id, client)| {
+    let mut behind = BTreeSet::new();
+    for (id, client) in context.clients.iter_mut() {
         if !context.catching_up.contains(*id) {
             client.missed_mut().forget_written();
         }
         client.report_missed();
-        (!client.queue().missed.is_empty()).then_some(*id)
-    });
-
-    let behind: BTreeSet<ClientId> = behind.collect();
+        if !client.queue().missed.is_empty() {
+            behind.insert(*id);
+        }
+    }
     context.refresh.waiting.retain(|id, _| behind.contains(id));
     for client in behind {
         choose(context, client);
@@ -276,8 +277,11 @@ fn awaits_old_messages(context: &Context) -> bool {
 /// after a cut or a pause, when delayed messages of a former owner may still arrive. Subscribers
 /// must get those messages before a page that includes them.
 pub(super) fn is_calm(context: &Context) -> bool {
-    let is_over = context.now >= context.refresh.calm_at + OLD_MESSAGES_TIMEOUT;
-    !awaits_old_messages(context) || is_over && !context.mesh.was_paused()
+    if !awaits_old_messages(context) {
+        return true;
+    }
+    let has_timed_out = context.now >= context.refresh.calm_at + OLD_MESSAGES_TIMEOUT;
+    has_timed_out && !context.mesh.was_paused()
 }
 
 /// Requests more of the last values that a subscriber has missed, now that its queue is empty.
@@ -313,7 +317,8 @@ fn choose(context: &mut Context, id: ClientId) -> bool {
 
     let is_reading = context.now.saturating_sub(client.read_at()) <= TICK;
     let queue = client.queue();
-    if must_wait || queue.refill_bytes() > 0 || !is_reading && !queue.is_empty() {
+    let is_stuck = !is_reading && !queue.is_empty();
+    if must_wait || queue.refill_bytes() > 0 || is_stuck {
         return false;
     }
 
@@ -335,11 +340,9 @@ fn ask(context: &mut Context) {
     } else {
         PartitionSet::default()
     };
-    refresh
-        .waiting
-        .values()
-        .filter(|it| !it.was_full)
-        .for_each(|it| wanted.extend(it.partitions.iter()));
+    for waiting in refresh.waiting.values().filter(|it| !it.was_full) {
+        wanted.extend(waiting.partitions.iter());
+    }
 
     for request in refresh.requests.values() {
         wanted.extend(request.partitions.iter());
@@ -378,11 +381,11 @@ fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
     };
 
     let mut unsure = refresh.unsure.and(&partitions);
-    let patience = match refresh.requests.get(&owner) {
-        Some(open) if now < open.sent_at + open.patience => return,
+    let timeout = match refresh.requests.get(&owner) {
+        Some(open) if now < open.sent_at + open.timeout => return,
         Some(late) => {
             unsure.extend(late.unsure.iter());
-            (2 * late.patience).min(MAX_REFRESH_TIMEOUT)
+            (2 * late.timeout).min(MAX_REFRESH_TIMEOUT)
         }
         None => REFRESH_TIMEOUT,
     };
@@ -401,7 +404,7 @@ fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
         unsure,
         version: refresh.latest.version(),
         sent_at: now,
-        patience,
+        timeout,
     };
     refresh.requests.insert(owner, request);
     let fetch = Output::Inner(Inner::Fetch(owner, fetch));

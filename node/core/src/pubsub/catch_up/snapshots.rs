@@ -83,8 +83,8 @@ impl Snapshots {
     pub(crate) fn waiting(&self) -> impl Iterator<Item = ClientId> {
         self.watchers
             .iter()
-            .filter(|it| it.1.phase != Phase::Complete)
-            .map(|it| *it.0)
+            .filter(|(_, watcher)| watcher.phase != Phase::Complete)
+            .map(|(client, _)| *client)
     }
 
     pub(crate) fn set_awaiting_hub(&mut self, clients: BTreeSet<ClientId>) {
@@ -99,13 +99,8 @@ impl Snapshots {
 /// Begins the watchers' snapshots that are due. `is_ready` returns whether all nodes know a
 /// client's subscription to a prefix, so that its last values may be read.
 pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u8]) -> bool) {
-    for client in context
-        .snapshots
-        .watchers
-        .keys()
-        .copied()
-        .collect::<Vec<_>>()
-    {
+    let watchers: Vec<ClientId> = context.snapshots.watchers.keys().copied().collect();
+    for client in watchers {
         if !may_complete(context, client) {
             context.snapshots.doubt(client);
             continue;
@@ -146,13 +141,8 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
 /// without `notify-expiry`. Other watchers need none, because the module `refresh` sends them all
 /// changes at a lower cost.
 pub(crate) fn handle_ring(context: &mut Context) {
-    for client in context
-        .snapshots
-        .watchers
-        .keys()
-        .copied()
-        .collect::<Vec<_>>()
-    {
+    let watchers: Vec<ClientId> = context.snapshots.watchers.keys().copied().collect();
+    for client in watchers {
         if context.snapshots.phase(client) == Some(Phase::Complete)
             && prefixes(context, client).any(|it| context.orders.may_expire_silently(it))
         {
@@ -165,13 +155,13 @@ pub(crate) fn handle_ring(context: &mut Context) {
 /// Does nothing if the read for another of its subscriptions has begun or finished, because a
 /// snapshot must cover them all.
 pub(super) fn handle_start(context: &mut Context, client: ClientId) {
-    if context.snapshots.is_watcher(client)
+    let may_begin = context.snapshots.is_watcher(client)
         && !context.catching_up.has_begun(client)
-        && catching_up::has_room(context, client)
-        && prefixes(context, client).all(|prefix| {
-            context.catching_up.is_reading(client, prefix) || !context.orders.may_have_state(prefix)
-        })
-    {
+        && catching_up::has_room(context, client);
+    let is_covered = |prefix| {
+        context.catching_up.is_reading(client, prefix) || !context.orders.may_have_state(prefix)
+    };
+    if may_begin && prefixes(context, client).all(is_covered) {
         context.refresh.note_snapshot(client);
         take_skipped_value(context, client);
         enter(context, client, Phase::Reading);
@@ -182,8 +172,8 @@ pub(super) fn handle_start(context: &mut Context, client: ClientId) {
 /// Checks a page of last values for a watcher's snapshot. If the page did not come from the
 /// partitions' owner, or the mesh may be missing data, the snapshot counts as incomplete and is
 /// repeated later.
-pub(super) fn handle_page(context: &mut Context, client: ClientId, is_of_owner: bool) {
-    if !is_of_owner || !may_complete(context, client) {
+pub(super) fn handle_page(context: &mut Context, client: ClientId, is_from_owner: bool) {
+    if !is_from_owner || !may_complete(context, client) {
         context.snapshots.doubt(client);
     }
 }
@@ -240,8 +230,9 @@ pub(super) fn queue(
     values: Option<ValuesInfo>,
 ) {
     let held = Held::new(segment, context.clients.memory(), false).of(values);
-    let client = context.clients.get_mut(id);
-    if client.is_some_and(|it| it.refill(&held, &mut context.stats, context.now)) {
+    if let Some(client) = context.clients.get_mut(id)
+        && client.refill(&held, &mut context.stats, context.now)
+    {
         context.outputs.push_back(Output::Client(id));
     }
 }

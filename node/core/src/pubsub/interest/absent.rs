@@ -140,16 +140,16 @@ impl AbsentMembers {
     /// Whether a group keeps collecting messages for a client that has left. It does, unless the
     /// client has unsubscribed, did not ack messages (had no credit), and no rule gives the group
     /// an `absence` time.
-    pub(super) fn outlives(&self, name: &[u8], how: Departure, had_credit: bool) -> bool {
+    pub(super) fn outlives(&self, name: &[u8], departure: Departure, had_credit: bool) -> bool {
         had_credit
-            || how == Departure::Disconnected
+            || departure == Departure::Disconnected
             || absence_of(&self.rules, name, false).is_some()
     }
 
     /// Whether the group `name` may wait for its absent clients. It may if it already waits, or if
-    /// fewer than `most` groups do.
-    pub(super) fn has_room_for(&self, name: &[u8], most: usize) -> bool {
-        self.groups.len() < most || self.groups.contains_key(name)
+    /// fewer than `limit` groups do.
+    pub(super) fn has_room_for(&self, name: &[u8], limit: usize) -> bool {
+        self.groups.len() < limit || self.groups.contains_key(name)
     }
 
     pub(super) fn departure(&self, name: &[u8]) -> Option<Departure> {
@@ -175,12 +175,16 @@ impl AbsentMembers {
         let absence = self.groups.get(name);
         let has_credit =
             self.with_credit.contains_key(name) || absence.is_some_and(|it| it.has_credit);
-        let mut new = Vec::from_iter((count > 0 && !has_credit).then(|| no_credit_mark(name)));
-        new.extend(
-            absence
-                .filter(|_| count == 1)
-                .map(|it| it.departure.mark(name)),
-        );
+        let mut new = Vec::new();
+        if count > 0 && !has_credit {
+            new.push(no_credit_mark(name));
+        }
+        // The absence holds one subscription itself, so a count of 1 means that no client is left.
+        if count == 1
+            && let Some(absence) = absence
+        {
+            new.push(absence.departure.mark(name));
+        }
         let old = if new.is_empty() {
             self.marks.remove(name)
         } else {

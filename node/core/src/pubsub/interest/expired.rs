@@ -18,7 +18,7 @@ pub(crate) const EXPIRED: &[u8] = b"$zmesh.announced expired ";
 /// The most groups that are remembered as expired, because their clients did not return in time. A
 /// group beyond this limit is only logged, since the remembered groups already cause a warning to
 /// the operator.
-const MOST_EXPIRED: usize = 1000;
+const MAX_EXPIRED: usize = 1000;
 
 /// The reserved prefix by which a node tells its peers that the group `name` has expired. `None` if
 /// it would exceed the maximum length of a prefix.
@@ -45,7 +45,7 @@ pub(super) struct ExpiredGroups {
     names: BTreeMap<Vec<u8>, bool>,
     /// The version of the index of all nodes' subscriptions when [`ExpiredGroups::review`] last
     /// ran. The review is skipped while that version is unchanged.
-    seen: Option<u64>,
+    reviewed_version: Option<u64>,
 }
 
 /// The expired groups whose state has changed, as found by [`ExpiredGroups::review`].
@@ -62,8 +62,12 @@ pub(super) struct Changes {
 impl ExpiredGroups {
     /// Notes a group as expired. Returns `false` if it was already noted.
     pub(super) fn insert(&mut self, name: &[u8]) -> bool {
-        self.seen = None;
-        !self.names.contains_key(name) && self.names.insert(name.into(), false).is_none()
+        self.reviewed_version = None;
+        if self.names.contains_key(name) {
+            return false;
+        }
+        self.names.insert(name.into(), false);
+        true
     }
 
     /// Forgets that a group has expired. Returns whether it was noted as expired.
@@ -76,7 +80,10 @@ impl ExpiredGroups {
     }
 
     pub(super) fn missing(&self) -> impl Iterator<Item = &[u8]> {
-        self.names.iter().filter(|it| *it.1).map(|it| &it.0[..])
+        self.names
+            .iter()
+            .filter(|(_, is_missing)| **is_missing)
+            .map(|(name, _)| &name[..])
     }
 
     /// Finds the expired groups that have begun to miss messages, and those that need no longer be
@@ -85,12 +92,13 @@ impl ExpiredGroups {
     pub(super) fn review(&mut self, nodes: &PrefixIndex) -> Changes {
         let mut changes = Changes::default();
         let version = nodes.changes();
-        if self.names.is_empty() || self.seen.replace(version) == Some(version) {
+        if self.names.is_empty() || self.reviewed_version == Some(version) {
             return changes;
         }
+        self.reviewed_version = Some(version);
 
         let lengths: BTreeSet<_> = nodes.beginning_with(GROUP).iter().map(Vec::len).collect();
-        let mut room = MOST_EXPIRED.saturating_sub(self.missing().count());
+        let mut room = MAX_EXPIRED.saturating_sub(self.missing().count());
         for (name, is_missing) in &mut self.names {
             let starts = lengths.range(..=name.len()).map(|end| &name[..*end]);
             let covering: Vec<_> = starts.filter(|it| !nodes.ids_of(it).is_empty()).collect();
@@ -100,7 +108,7 @@ impl ExpiredGroups {
                 changes.missing.push(name.clone());
             }
             let has_members = covering.iter().any(|it| departure(nodes, it).is_none());
-            if has_members || !was_missing && room == 0 {
+            if has_members || (!was_missing && room == 0) {
                 changes.over.push(name.clone());
             } else if !was_missing {
                 room -= 1;

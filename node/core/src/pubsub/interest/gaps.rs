@@ -17,7 +17,7 @@ const MISSED: &[u8] = b"$zmesh.announced missed ";
 /// A node tells its peers which groups have missed messages. It normally goes on doing so for a
 /// while after the operator's warning about a group has ended. If it announces more groups than
 /// this, it skips that extra time.
-const MOST_MARKS: usize = 2000;
+const MAX_MARKS: usize = 2000;
 
 pub(super) fn missed_mark(name: &[u8]) -> Vec<u8> {
     mark(MISSED, name)
@@ -35,10 +35,10 @@ pub(super) struct Gaps {
     marked: BTreeMap<Vec<u8>, Option<Awake>>,
     /// The clients that need not be told that their group has missed messages, each with the
     /// group's name. They were told already, or joined after the loss.
-    told: BTreeSet<(ClientId, Vec<u8>)>,
+    notified: BTreeSet<(ClientId, Vec<u8>)>,
     /// The version of the index of all nodes' subscriptions when this node last looked for clients
     /// to tell about missed messages.
-    seen: u64,
+    reviewed_version: u64,
 }
 
 impl Gaps {
@@ -52,12 +52,16 @@ impl Gaps {
     /// missed messages. `warns` returns whether the operator is still warned about a group, in
     /// which case the group stays.
     pub(super) fn take_ended(&mut self, warns: impl Fn(&[u8]) -> bool, now: Awake) -> Vec<Vec<u8>> {
-        let is_full = self.marked.len() > MOST_MARKS;
+        let is_full = self.marked.len() > MAX_MARKS;
         let mut ended = Vec::new();
         self.marked.retain(|name, until| {
-            let stays = warns(name)
-                || !is_full && now < *until.get_or_insert(now + MISSED_MARK_LINGERS_FOR);
-            ended.extend((!stays).then(|| name.clone()));
+            if warns(name) {
+                return true;
+            }
+            let stays = !is_full && now < *until.get_or_insert(now + MISSED_MARK_LINGERS_FOR);
+            if !stays {
+                ended.push(name.clone());
+            }
             stays
         });
         ended
@@ -69,32 +73,35 @@ impl Gaps {
     pub(super) fn note_join(&mut self, nodes: &PrefixIndex, client: ClientId, name: &[u8]) -> bool {
         let marking = nodes.ids_of(&missed_mark(name));
         if !marking.is_empty() {
-            self.told.insert((client, name.into()));
+            self.notified.insert((client, name.into()));
         }
         announcement(name).is_some_and(|it| nodes.ids_of(&it).iter().any(|id| marking.contains(id)))
     }
 
     pub(super) fn note_gone(&mut self, client: ClientId, name: &[u8]) {
-        self.told.remove(&(client, name.into()));
+        self.notified.remove(&(client, name.into()));
     }
 
     /// Returns the clients that must be told that their group has missed messages since they
     /// joined, each with the group's name. They then count as told. `members` lists each group's
     /// clients at this node.
-    pub(super) fn take_untold(
+    pub(super) fn take_unnotified(
         &mut self,
         nodes: &PrefixIndex,
         members: &BTreeMap<Vec<u8>, BTreeSet<ClientId>>,
     ) -> Vec<(ClientId, Vec<u8>)> {
-        if std::mem::replace(&mut self.seen, nodes.changes()) == self.seen {
+        if self.reviewed_version == nodes.changes() {
             return Vec::new();
         }
+        self.reviewed_version = nodes.changes();
         let marks = nodes.beginning_with(MISSED);
         let all = members
             .iter()
-            .filter(|it| !marks.is_empty() && marks.binary_search(&missed_mark(it.0)).is_ok())
+            .filter(|(name, _)| {
+                !marks.is_empty() && marks.binary_search(&missed_mark(name)).is_ok()
+            })
             .flat_map(|(name, clients)| clients.iter().map(|it| (*it, name.clone())));
-        let before = std::mem::replace(&mut self.told, all.collect());
-        self.told.difference(&before).cloned().collect()
+        let before = std::mem::replace(&mut self.notified, all.collect());
+        self.notified.difference(&before).cloned().collect()
     }
 }

@@ -21,7 +21,7 @@ use crate::output::Grouped;
 pub(crate) struct Groups {
     /// The version of the index of all nodes' subscriptions from which this list of groups was
     /// built.
-    seen: u64,
+    index_version: u64,
     /// The names of the groups' work queues, in the form `$group.<group> <prefix>`. They are
     /// sorted. So the queues of one group are adjacent, and a prefix comes before the longer ones
     /// that begin with it.
@@ -42,7 +42,7 @@ impl Groups {
     /// any group exists.
     #[inline]
     fn refresh(&mut self, nodes: &PrefixIndex) -> bool {
-        if self.seen != nodes.changes() {
+        if self.index_version != nodes.changes() {
             self.rebuild(nodes);
         }
         !self.names.is_empty()
@@ -50,7 +50,7 @@ impl Groups {
 
     #[cold]
     fn rebuild(&mut self, nodes: &PrefixIndex) {
-        self.seen = nodes.changes();
+        self.index_version = nodes.changes();
         let names = nodes.beginning_with(GROUP);
         if !names.iter().map(Vec::as_slice).eq(self.names.iter()) {
             self.set_names(names);
@@ -60,14 +60,19 @@ impl Groups {
         departures.clear();
         for group in self.groups.chunk_by(|one, next| one == next) {
             for name in names.by_ref().take(group.len()) {
-                departures.push((group.len() > 1).then(|| departure(nodes, name)).flatten());
+                let has_several = group.len() > 1;
+                departures.push(if has_several {
+                    departure(nodes, name)
+                } else {
+                    None
+                });
             }
         }
     }
 
     fn set_names(&mut self, names: Vec<Vec<u8>>) {
         *self = Self {
-            seen: self.seen,
+            index_version: self.index_version,
             ..Self::default()
         };
         let mut numbers = HashMap::new();
@@ -86,7 +91,7 @@ impl Groups {
     /// The work queues of the groups that match a topic.
     pub(crate) fn queues_of(&mut self, nodes: &PrefixIndex, topic: &[u8]) -> Vec<Bytes> {
         if self.refresh(nodes) {
-            self.of(topic).cloned().collect()
+            self.matching(topic).cloned().collect()
         } else {
             Vec::new()
         }
@@ -111,7 +116,7 @@ impl Groups {
 
     /// Matches published messages against the groups. Returns one entry for each message and each
     /// matching group, with the work queue into which the message must be pushed.
-    pub(crate) fn share_out(
+    pub(crate) fn match_messages(
         &mut self,
         nodes: &PrefixIndex,
         chunk: &Bytes,
@@ -126,7 +131,7 @@ impl Groups {
         for span in spans {
             let topic = span.topic(chunk);
             if !is_reserved(topic) {
-                grouped.extend(self.of(topic).map(|queue| Grouped {
+                grouped.extend(self.matching(topic).map(|queue| Grouped {
                     queue: queue.clone(),
                     body: chunk.slice(span.range()),
                     receipt: None,
@@ -143,7 +148,7 @@ impl Groups {
     /// A group has one queue per prefix, and the longest matching prefix wins. But a prefix whose
     /// clients have unsubscribed is skipped if another matching prefix of the group still has
     /// clients.
-    fn of(&mut self, topic: &[u8]) -> impl Iterator<Item = &Bytes> {
+    fn matching(&mut self, topic: &[u8]) -> impl Iterator<Item = &Bytes> {
         let set = self.index.find(topic);
         let Self {
             index,
@@ -159,8 +164,9 @@ impl Groups {
         by_group.filter_map(|ids| {
             let mut ids = ids.iter().map(|id| *id as usize);
             let has_members = ids.clone().any(|id| departures[id].is_none());
-            let yields = |id: usize| has_members && departures[id] == Some(Departure::Unsubscribed);
-            ids.rfind(|id| !yields(*id)).map(|id| &names[id])
+            let is_skipped =
+                |id: usize| has_members && departures[id] == Some(Departure::Unsubscribed);
+            ids.rfind(|id| !is_skipped(*id)).map(|id| &names[id])
         })
     }
 }
@@ -175,11 +181,13 @@ pub(crate) fn departure(nodes: &PrefixIndex, name: &[u8]) -> Option<Departure> {
         .ids_of(name)
         .iter()
         .all(|it| disconnected.contains(it) || unsubscribed.contains(it));
-    is_absent.then_some(if unsubscribed.is_empty() {
-        Departure::Disconnected
+    if !is_absent {
+        None
+    } else if unsubscribed.is_empty() {
+        Some(Departure::Disconnected)
     } else {
-        Departure::Unsubscribed
-    })
+        Some(Departure::Unsubscribed)
+    }
 }
 
 #[cfg(test)]
@@ -212,7 +220,10 @@ mod tests {
             ("Z", &["$group.a ", "$group.ab Z"]),
             ("", &["$group.a "]),
         ] {
-            let mut found: Vec<&[u8]> = groups.of(topic.as_bytes()).map(|it| &it[..]).collect();
+            let mut found: Vec<&[u8]> = groups
+                .matching(topic.as_bytes())
+                .map(|it| &it[..])
+                .collect();
             found.sort_unstable();
             let expected: Vec<&[u8]> = expected.iter().map(|it| it.as_bytes()).collect();
             assert_eq!(found, expected, "{topic}");

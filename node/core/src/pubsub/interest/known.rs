@@ -38,8 +38,11 @@ impl KnownGroups<'_> {
     /// caller last asked. `version` is the version of the subscriptions that the caller saw last,
     /// and the call updates it.
     pub(crate) fn changed(&self, version: &mut u64) -> Option<Vec<Vec<u8>>> {
-        let has_changed = std::mem::replace(version, self.nodes.changes()) != *version;
-        has_changed.then(|| self.stored())
+        if *version == self.nodes.changes() {
+            return None;
+        }
+        *version = self.nodes.changes();
+        Some(self.stored())
     }
 
     /// Whether any client of a group has a credit, which means that it acks its messages. Also true

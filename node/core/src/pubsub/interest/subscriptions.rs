@@ -6,7 +6,7 @@ mod members;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use self::members::most_absent;
+use self::members::absent_limit;
 use super::Interest;
 use super::absent::{AbsentMembers, Departure};
 use super::expired::ExpiredGroups;
@@ -106,8 +106,8 @@ impl Subscriptions {
         // Ignore the reserved prefixes by which nodes announce groups and named clients to each
         // other. No topic begins with them, and a client must not join a group or take a name by
         // subscribing to one.
-        let is_nobodys = prefix.starts_with(GROUP) || prefix.starts_with(CLIENT);
-        if is_nobodys || context.clients.is_withdrawn() && !prefix.starts_with(SYSTEM) {
+        let is_announcement = prefix.starts_with(GROUP) || prefix.starts_with(CLIENT);
+        if is_announcement || (context.clients.is_withdrawn() && !prefix.starts_with(SYSTEM)) {
             return Ok(());
         }
         let Some(state) = context.clients.get(client) else {
@@ -148,13 +148,15 @@ impl Subscriptions {
         // Once half of the node's memory for prefixes is used, refuse a restricted client that has
         // more bytes of prefixes than remain free. This leaves room for other clients.
         let is_fair = |free| free >= budget / 2 || share_of(context, client) <= free;
-        let node = free.is_some_and(is_fair);
-        let limits = context.limits;
-        context.clients.get(client).is_none_or(|state| {
-            let bytes = state.subscribed().bytes() + prefix.len();
-            let own = limits.allow_prefixes(state.subscribed().prefixes().len() + 1, bytes);
-            own && node || state.subscribed().prefixes().contains(prefix)
-        })
+        let node_has_room = free.is_some_and(is_fair);
+        let Some(state) = context.clients.get(client) else {
+            return true;
+        };
+        let subscribed = state.subscribed();
+        let count = subscribed.prefixes().len() + 1;
+        let bytes = subscribed.bytes() + prefix.len();
+        let client_has_room = context.limits.allow_prefixes(count, bytes);
+        (client_has_room && node_has_room) || subscribed.prefixes().contains(prefix)
     }
 
     /// Adds a connection's subscription, and notifies the other nodes if the prefix is new.
@@ -182,8 +184,8 @@ impl Subscriptions {
         }
         context.catching_up.end(client, prefix);
         self.interest.forget_prefix(client, prefix);
-        let most = most_absent(context, client);
-        self.end(context, client, most, prefix, Departure::Unsubscribed);
+        let limit = absent_limit(context, client);
+        self.end(context, client, limit, prefix, Departure::Unsubscribed);
     }
 
     /// Removes the subscriptions of all clients, because this node is about to stop. Returns each
@@ -199,9 +201,9 @@ impl Subscriptions {
 
     /// Removes a client whose connection has closed, and ends its subscriptions.
     pub(crate) fn handle_closed(&mut self, context: &mut Context, client: ClientId) {
-        let most = most_absent(context, client);
+        let limit = absent_limit(context, client);
         for prefix in context.clients.close(client, &mut context.stats) {
-            self.end(context, client, most, &prefix, Departure::Disconnected);
+            self.end(context, client, limit, &prefix, Departure::Disconnected);
         }
         self.interest.forget(client);
     }
@@ -217,11 +219,8 @@ impl Subscriptions {
 
     fn notify_peers(&self, context: &mut Context, change: PrefixChange) {
         for peer in context.peers.members_mut() {
-            if peer
-                .traffic
-                .due
-                .queue_change(change.clone(), self.interest.len())
-            {
+            let due = &mut peer.traffic.due;
+            if due.queue_change(change.clone(), self.interest.len()) {
                 context.outputs.push_back(Output::Link(peer.instance()));
             }
         }
@@ -233,24 +232,26 @@ impl Subscriptions {
         if !context.has_joined {
             return;
         }
-        let mut level = self.interest.version();
+        let mut acked_version = self.interest.version();
         let is_skipped =
             |it: &Remote| it.status().is_stalled && context.mesh.is_flapping(it.instance());
-        let counts = |it: &&Remote| it.state().is_awaited() && !is_skipped(it);
-        for peer in context.peers.members().filter(counts) {
+        let must_ack = |it: &&Remote| it.state().is_awaited() && !is_skipped(it);
+        for peer in context.peers.members().filter(must_ack) {
             match peer.traffic.answers.acked() {
-                Some(acked) => level = level.min(acked),
+                Some(acked) => acked_version = acked_version.min(acked),
                 None => return,
             }
         }
-        if level > self.interest.ready() {
+        if acked_version > self.interest.ready() {
             context
                 .unknown_interest
-                .note_ready(&context.peers, level, context.now);
+                .note_ready(&context.peers, acked_version, context.now);
         }
-        for ready in self.interest.acked(level) {
+        for ready in self.interest.acked(acked_version) {
             if !is_reserved(&ready.prefix) {
-                context.unknown_interest.note_subscriber(level, context.now);
+                context
+                    .unknown_interest
+                    .note_subscriber(acked_version, context.now);
             }
 
             let took = context.now.saturating_sub(ready.since);

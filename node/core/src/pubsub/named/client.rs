@@ -54,12 +54,12 @@ pub(super) struct NamedClient {
     /// Earlier connections to this node under the same client name. They stay open, but get no
     /// messages.
     pub(super) spares: Vec<ClientId>,
-    others: BTreeMap<Instance, Other>,
+    others: BTreeMap<Instance, OtherNode>,
 }
 
 /// What this node knows about another node to which the same named client is connected.
 #[derive(Debug)]
-struct Other {
+struct OtherNode {
     /// Identifies this node's session to the other node. When a new session begins, this node
     /// reports the client's whole progress again.
     epoch: SessionEpoch,
@@ -70,7 +70,9 @@ struct Other {
     since: Time,
     age: Age,
     is_due: bool,
+    /// Whether the next report asks the other node for an answer.
     asks: bool,
+    /// Whether the next report answers a question of the other node.
     answers: bool,
     has_answered: bool,
     /// When this node last heard from the other node again after a silence. If the peer's status
@@ -125,12 +127,11 @@ impl NamedClient {
             return None;
         }
 
-        let reachable = |it: &(&Instance, &Other)| is_reachable(context, *it.0);
-        let others: Vec<&Other> = self
+        let others: Vec<&OtherNode> = self
             .others
             .iter()
-            .filter(reachable)
-            .map(|it| it.1)
+            .filter(|(node, _)| is_reachable(context, **node))
+            .map(|(_, other)| other)
             .collect();
         if others.is_empty() {
             return Some(End::Alone);
@@ -146,8 +147,8 @@ impl NamedClient {
         // Also wait until this node has fetched all last values for the client. An empty client
         // queue is not enough, because the queue can run empty between two pages.
         let is_done = is_done && !context.catching_up.has_begun(self.client);
-        let is_mine = self.tenure.node == Some(context.me);
-        let is_replaced = !is_mine && !client.is_some_and(Client::is_only_here);
+        let has_tenure = self.tenure.node == Some(context.me);
+        let is_replaced = !has_tenure && !client.is_some_and(Client::is_only_here);
         (is_done || is_replaced).then_some(End::Replaced)
     }
 
@@ -178,7 +179,9 @@ impl NamedClient {
     pub(super) fn report_to_rivals(&mut self, covered: &mut BTreeSet<Instance>) {
         if self.others.len() > 1 {
             for (node, other) in &mut self.others {
-                other.is_due |= self.tenure.node != Some(*node) && covered.insert(*node);
+                if self.tenure.node != Some(*node) && covered.insert(*node) {
+                    other.is_due = true;
+                }
             }
         }
     }
@@ -198,15 +201,15 @@ impl NamedClient {
     /// `name` among their subscriptions.
     pub(super) fn find_others(&mut self, context: &mut Context, name: &[u8]) {
         let was_alone = self.others.is_empty();
-        let here = |peer: &&Remote| peer.traffic.interest.prefixes().contains(name);
+        let has_client = |peer: &&Remote| peer.traffic.interest.prefixes().contains(name);
         let mut others = BTreeMap::new();
-        for peer in context.peers.members().filter(here) {
+        for peer in context.peers.members().filter(has_client) {
             let epoch = peer.status().epoch;
             let known = self
                 .others
                 .remove(&peer.instance())
                 .filter(|it| it.epoch == epoch);
-            let other = known.unwrap_or(Other {
+            let other = known.unwrap_or(OtherNode {
                 epoch,
                 reported: 0,
                 since: context.now,
@@ -259,24 +262,28 @@ impl NamedClient {
             self.vacancy = None;
         }
 
-        let is_mine = self.tenure.node == Some(me);
-        if is_mine {
+        let has_tenure = self.tenure.node == Some(me);
+        if has_tenure {
             self.update_recheck(context);
         }
 
-        let is_active = is_mine && self.recheck_since.is_none();
+        let is_active = has_tenure && self.recheck_since.is_none();
         let is_elsewhere = self.tenure.node.is_some_and(|it| it != me);
-        let mut has_news = false;
+        let mut must_wake = false;
         if let Some(progress) = context.clients.progress_mut(self.client) {
             progress.set_elsewhere(is_elsewhere);
-            if is_mine && self.is_leaving && progress.set_leaving(self.tenure.term) {
+            if has_tenure && self.is_leaving && progress.set_leaving(self.tenure.term) {
                 self.report_to_all();
             }
-            has_news = progress.set_active(is_active) || !is_mine && progress.end_term();
+            if progress.set_active(is_active) {
+                must_wake = true;
+            } else if !has_tenure {
+                must_wake = progress.end_term();
+            }
         }
 
         let client = context.clients.get(self.client);
-        if has_news || !is_active && client.is_some_and(Client::is_only_here) {
+        if must_wake || (!is_active && client.is_some_and(Client::is_only_here)) {
             context.outputs.push_back(Output::Client(self.client));
         }
         takes_over
@@ -351,7 +358,7 @@ impl NamedClient {
         if must_recheck {
             return self.recheck(now);
         }
-        let has_gone = |node| context.peers.by_instance(node).is_none_or(is_out);
+        let has_gone = |node| context.peers.by_instance(node).is_none_or(is_ruled_out);
         let is_clear = self
             .others
             .iter()
@@ -389,24 +396,25 @@ impl NamedClient {
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
 
-        let was_mine = self.tenure.node == Some(context.me);
-        let mut crossed = Vec::new();
+        let had_tenure = self.tenure.node == Some(context.me);
+        let mut reordered = Vec::new();
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
-                if stream.1.is_values() && progress.received.get(*stream) < *position {
+                let (_, stream_id) = *stream;
+                if stream_id.is_values() && progress.received.get(*stream) < *position {
                     // If the client gets snapshots of all its last values, schedule a new one. This
                     // node will skip a value that the other node has delivered, so its own
                     // deliveries are incomplete.
                     context.snapshots.doubt(self.client);
                 }
-                crossed.extend(progress.reordered_partition(*stream, *position));
-                if !is_former || stream.1 != StreamId::MARKS {
+                reordered.extend(progress.reordered_partition(*stream, *position));
+                if !is_former || stream_id != StreamId::MARKS {
                     progress.received.learn(*stream, *position);
                 }
             }
         }
 
-        if was_mine && self.wins_tie(state.tenure, from, age) {
+        if had_tenure && self.wins_tie(state.tenure, from, age) {
             self.tenure = state.tenure.next(Some(context.me));
             self.report_to_all();
         } else if state.tenure > self.tenure {
@@ -415,9 +423,9 @@ impl NamedClient {
             self.give_up(state.tenure, context.me);
         }
 
-        let may_continue = was_mine && self.tenure.node.is_none_or(|it| it == context.me);
+        let may_continue = had_tenure && self.tenure.node.is_none_or(|it| it == context.me);
         if may_continue && let Some(client) = context.clients.get_mut(self.client) {
-            client.missed_mut().add_whole(crossed);
+            client.missed_mut().add_whole(reordered);
         }
 
         let is_behind = state.tenure < self.tenure;
@@ -441,19 +449,20 @@ impl NamedClient {
     }
 
     /// Builds the report on this client for `node`: the tenure, and the client's progress in up to
-    /// `most` streams. Returns `None` if no report is scheduled and there is no new progress.
+    /// `limit` streams. Returns `None` if no report is scheduled and there is no new progress.
     pub(super) fn state_for(
         &mut self,
         context: &Context,
         name: &[u8],
         node: Instance,
-        most: usize,
+        limit: usize,
     ) -> Option<ClientState> {
         let other = self.others.get_mut(&node)?;
         let progress = context.clients.progress(self.client);
-        let (received, reported) = progress.map_or((Vec::new(), other.reported), |progress| {
-            progress.received.after(other.reported, most)
-        });
+        let (received, reported) = match progress {
+            Some(progress) => progress.received.after(other.reported, limit),
+            None => (Vec::new(), other.reported),
+        };
         other.reported = reported;
 
         let is_due = std::mem::take(&mut other.is_due);
@@ -482,18 +491,19 @@ impl NamedClient {
 /// Whether a peer is ruled out as the node that delivers to a named client. That is so if its
 /// process has probably ended. It is also so if the peer counts as dead and this node has no link
 /// to it, although its messages have been arriving for long enough to set one up.
-fn is_out(peer: &Remote) -> bool {
+fn is_ruled_out(peer: &Remote) -> bool {
     let state = peer.state();
     let status = peer.status();
     let keeps_sending = status.received_at >= status.returned_at + TAKE_OVER_AFTER;
     let is_one_way = state.is_answering() && !state.is_up() && keeps_sending;
-    peer.has_probably_ended() || !state.is_awaited() && is_one_way
+    peer.has_probably_ended() || (!state.is_awaited() && is_one_way)
 }
 
 /// Whether a peer is alive and this node has heard from it lately. Only such peers have a say in
 /// which node delivers to a named client.
 fn is_reachable(context: &Context, node: Instance) -> bool {
     context.peers.by_instance(node).is_some_and(|peer| {
-        !is_out(peer) && context.awake_time().since(peer.status().received_at) < TAKE_OVER_AFTER
+        !is_ruled_out(peer)
+            && context.awake_time().since(peer.status().received_at) < TAKE_OVER_AFTER
     })
 }

@@ -26,11 +26,12 @@ impl Positions {
     /// Records that the client has received `stream` up to `position`. If that is an advance, it
     /// will be reported to the client's other nodes.
     pub(crate) fn confirm(&mut self, stream: OriginStream, position: Position) {
-        let known = self.positions.entry(stream).or_default();
-        if known.0 < position {
-            self.by_version.remove(&known.1);
+        let (known, changed_in) = self.positions.entry(stream).or_default();
+        if *known < position {
+            self.by_version.remove(changed_in);
             self.version += 1;
-            *known = (position, self.version);
+            *known = position;
+            *changed_in = self.version;
             self.by_version.insert(self.version, stream);
         }
     }
@@ -46,16 +47,18 @@ impl Positions {
     }
 
     /// Lists how far the client has received each stream whose entry has changed since `version` of
-    /// this table, for up to `most` streams. Also returns the version to pass next time.
-    pub(crate) fn after(&self, version: u64, most: usize) -> (Vec<(OriginStream, Position)>, u64) {
-        let changes: Vec<_> = self.by_version.range(version + 1..).take(most).collect();
+    /// this table, for up to `limit` streams. Also returns the version to pass next time.
+    pub(crate) fn after(&self, version: u64, limit: usize) -> (Vec<(OriginStream, Position)>, u64) {
+        let changes: Vec<_> = self.by_version.range(version + 1..).take(limit).collect();
         let last = match changes.last() {
-            Some((last, _)) if changes.len() == most => **last,
+            Some((last, _)) if changes.len() == limit => **last,
             // All changes are listed, so return the table's current version. The version of the
             // last listed change can be lower, if a stream that changed later has been removed.
             _ => self.version,
         };
-        let positions = changes.iter().map(|(_, of)| (**of, self.get(**of)));
+        let positions = changes
+            .iter()
+            .map(|(_, stream)| (**stream, self.get(**stream)));
         (positions.collect(), last)
     }
 

@@ -128,7 +128,8 @@ impl Progress {
 
     /// Sets whether this node delivers to the client. Returns `true` if delivery starts now.
     pub(super) fn set_active(&mut self, is_active: bool) -> bool {
-        !std::mem::replace(&mut self.is_active, is_active) && is_active
+        let was_active = std::mem::replace(&mut self.is_active, is_active);
+        is_active && !was_active
     }
 
     /// Stops delivering for good. Another node delivers the messages that still wait here.
@@ -240,7 +241,7 @@ impl Progress {
     /// queuing them, because they are duplicates or outdated. A standby must not do so: its report
     /// would also cover earlier messages, which its connection may never have had.
     pub(crate) fn skip(&mut self) {
-        let latest = self.latest.filter(|_| self.has_tenure());
+        let latest = if self.has_tenure() { self.latest } else { None };
         self.include(latest.into_iter().collect());
     }
 
@@ -307,8 +308,8 @@ impl Progress {
     ///
     /// The delivering node may never get that message, if it was published just before that node's
     /// subscription was known. The received ones must not fill the queue behind it, or the policy
-    /// `block` would stop their publishers. A search is costly, so it runs once a tick, or if the
-    /// client has the middle one of those that have arrived behind the last find.
+    /// `block` would stop their publishers. A search is costly, so it runs once a tick. It runs
+    /// earlier if the client has received the middle one of the messages behind the last match.
     pub(crate) fn take_overtaking(&mut self, now: Time) -> Vec<u64> {
         let received = &self.received;
         let alone_until = self.alone_until;
@@ -328,7 +329,7 @@ impl Progress {
         done
     }
 
-    /// Whether the client has acked all that was written from before position `until` of its queue.
+    /// Whether the client has acked all written segments that were queued before position `until`.
     pub(crate) fn has_acked(&self, until: u64) -> bool {
         self.sent.front().is_none_or(|it| it.at >= until)
     }
@@ -372,7 +373,16 @@ impl Progress {
     /// one at the previous call. No link delays a message that long, so the delivering node never
     /// got it, and will never report it.
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
-        let waiting: BTreeSet<Instance> = self.waiting.iter().map(|it| it.stream.0).collect();
+        let waiting: BTreeSet<Instance> = self
+            .waiting
+            .iter()
+            .map(
+                |&Queued {
+                     stream: (origin, _),
+                     ..
+                 }| origin,
+            )
+            .collect();
         self.received.retain(|(origin, stream)| {
             stream == StreamId::MARKS || is_here(origin) || waiting.contains(&origin)
         });
@@ -446,7 +456,9 @@ impl Progress {
             if let Some((stream, position)) = sent.position {
                 self.received.confirm(stream, position);
             }
-            late.extend(sent.values_in.filter(|_| is_late));
+            if is_late {
+                late.extend(sent.values_in);
+            }
         }
 
         invariant(

@@ -109,7 +109,11 @@ impl Accumulator {
     /// Takes the bucket that has the messages of a stream.
     pub(crate) fn take_stream(&mut self, stream: StreamId) -> Option<Bucket> {
         let index = bucket_of(stream);
-        self.take(self.filled.iter().position(|it| it.0 == index)?)
+        let position = self
+            .filled
+            .iter()
+            .position(|(bucket, _)| *bucket == index)?;
+        self.take(position)
     }
 
     fn take(&mut self, position: usize) -> Option<Bucket> {

@@ -39,7 +39,8 @@ pub(crate) struct Awaited {
     since: Time,
     /// How many groups match the message's topic.
     groups: u32,
-    left: u32,
+    /// How many groups have yet to accept the message. The outbox of an edge counts as one.
+    outstanding: u32,
     error: Option<PublishError>,
     /// The number of nodes that have the message, once all interested nodes do.
     receivers: Option<u32>,
@@ -57,7 +58,7 @@ pub(crate) struct Awaited {
 pub(crate) struct AckedPublishing {
     awaited: BTreeMap<Receipt, Awaited>,
     /// The bytes in flight of messages that ask for an ack, by the partition of their topic.
-    undone: HashMap<PartitionId, usize, FixedState>,
+    in_flight: HashMap<PartitionId, usize, FixedState>,
 }
 
 impl AckedPublishing {
@@ -81,24 +82,24 @@ impl AckedPublishing {
                 return true;
             }
         }
-        let undone = self.undone.get(&partition).copied();
-        publishers.is_overfull() && undone.unwrap_or_default().max(bytes) >= publishers.reserve()
+        let in_flight = self.in_flight.get(&partition).copied();
+        publishers.is_overfull() && in_flight.unwrap_or_default().max(bytes) >= publishers.reserve()
     }
 
     /// Adds a message that asks for an ack to the bytes in flight of its topic's partition.
-    pub(crate) fn charge(&mut self, of_topic: PartitionId, bytes: usize) {
-        *self.undone.entry(of_topic).or_default() += bytes;
+    pub(crate) fn charge(&mut self, partition: PartitionId, bytes: usize) {
+        *self.in_flight.entry(partition).or_default() += bytes;
     }
 
     /// Subtracts a message that asked for an ack from the bytes in flight of its topic's partition.
-    pub(crate) fn discharge(&mut self, of_topic: PartitionId, bytes: usize) {
-        if let Entry::Occupied(mut undone) = self.undone.entry(of_topic) {
+    pub(crate) fn discharge(&mut self, partition: PartitionId, bytes: usize) {
+        if let Entry::Occupied(mut in_flight) = self.in_flight.entry(partition) {
             invariant("an acked message is discharged once", || {
-                bytes <= *undone.get()
+                bytes <= *in_flight.get()
             });
-            *undone.get_mut() -= bytes;
-            if *undone.get() == 0 {
-                undone.remove();
+            *in_flight.get_mut() -= bytes;
+            if *in_flight.get() == 0 {
+                in_flight.remove();
             }
         }
     }
@@ -119,16 +120,16 @@ impl AckedPublishing {
         let Some(awaited) = self.awaited.get_mut(&receipt) else {
             return;
         };
-        awaited.left = awaited.left.saturating_sub(1);
+        awaited.outstanding = awaited.outstanding.saturating_sub(1);
         awaited.error = awaited.error.or(error);
-        self.answer_if_over(context, receipt);
+        self.answer_if_complete(context, receipt);
     }
 
     /// Makes a message wait for further groups, which this node did not know at first.
     pub(crate) fn add_groups(&mut self, receipt: Receipt, groups: u32) {
         if let Some(awaited) = self.awaited.get_mut(&receipt) {
             awaited.groups += groups;
-            awaited.left += groups;
+            awaited.outstanding += groups;
         }
     }
 
@@ -141,22 +142,22 @@ impl AckedPublishing {
     ) {
         if let Some(awaited) = self.awaited.get_mut(&receipt) {
             awaited.receivers = Some(receivers);
-            self.answer_if_over(context, receipt);
+            self.answer_if_complete(context, receipt);
         }
     }
 
     /// Answers the publisher once all nodes and groups have the message.
-    fn answer_if_over(&mut self, context: &mut Context, receipt: Receipt) {
+    fn answer_if_complete(&mut self, context: &mut Context, receipt: Receipt) {
         let awaited = self.awaited.get(&receipt);
-        let is_over = awaited.is_some_and(|it| it.left == 0 && it.receivers.is_some());
-        if is_over && let Some(awaited) = self.awaited.remove(&receipt) {
+        let is_complete = awaited.is_some_and(|it| it.outstanding == 0 && it.receivers.is_some());
+        if is_complete && let Some(awaited) = self.awaited.remove(&receipt) {
             context.outputs.push_back(awaited.answer());
         }
     }
 
     /// Answers with [`PublishError::Late`] each message whose publisher has waited
     /// [`ACKED_PUBLISH_TIMEOUT`] for its ack, except messages that have no time limit.
-    pub(crate) fn give_up_late(&mut self, context: &mut Context) {
+    pub(crate) fn fail_timed_out(&mut self, context: &mut Context) {
         let Some(before) = context.now.checked_sub(ACKED_PUBLISH_TIMEOUT) else {
             return;
         };
@@ -202,7 +203,7 @@ impl Awaited {
             id,
             since,
             groups,
-            left: groups,
+            outstanding: groups,
             error: None,
             receivers: None,
             is_stored: false,
@@ -212,13 +213,13 @@ impl Awaited {
 
     pub(crate) fn add_outbox(&mut self) {
         self.is_stored = true;
-        self.left += 1;
+        self.outstanding += 1;
     }
 
     /// Delays the answer until the message's groups are known. This wait counts as one group in
     /// [`AckedPublishing::handle_group_has`].
     pub(crate) fn await_groups(&mut self) {
-        self.left += 1;
+        self.outstanding += 1;
     }
 
     /// The answer to the publisher: how many nodes and groups got the message, or why it failed.

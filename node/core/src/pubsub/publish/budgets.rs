@@ -237,11 +237,14 @@ impl Publishers {
     /// clients wait for those, so this client is paused only because of messages that it has
     /// published itself.
     pub(crate) fn may_read_dealer(&mut self, id: ClientId) -> bool {
-        let free = self.clients.get(&id).is_some_and(|it| it.undone == 0);
+        let is_idle = self.clients.get(&id).is_some_and(|it| it.undone == 0);
         // Keep reading from a client that has no published messages in flight, unless a node has
         // asked to pause this very client. If subscriber queues are far over their limits, its
         // messages that ask for an ack are refused instead.
-        free && !self.is_held(id) || self.may_read(id)
+        if is_idle && !self.is_held(id) {
+            return true;
+        }
+        self.may_read(id)
     }
 
     /// Number of paused publishers.
@@ -320,20 +323,21 @@ impl Load {
     /// others.
     fn has_room(&self, client: &Publisher) -> bool {
         let Budgets { connection, node } = self.budgets;
-        let is_known = client.taken > 0;
-        if !is_known && !self.full.is_empty() {
+        let has_published = client.taken > 0;
+        if !has_published && !self.full.is_empty() {
             return false;
         }
         if client.is_restricted && self.undone >= node / 2 {
             // Half of the node's budget is used, so allow a restricted client only a few bytes in
             // flight. That leaves the other half to unrestricted clients.
-            let is_flooded = !is_known && self.left_behind >= node / 2;
+            let is_flooded = !has_published && self.left_behind >= node / 2;
             return client.undone < (self.reserve() / RESERVE).max(1) && !is_flooded;
         }
         if self.undone < node {
             return client.undone < connection;
         }
-        client.undone < self.reserve() && (is_known || self.left_behind / MOST_LEFT_BEHIND < node)
+        client.undone < self.reserve()
+            && (has_published || self.left_behind / MOST_LEFT_BEHIND < node)
     }
 }
 

@@ -30,14 +30,15 @@ pub(crate) struct Flight {
     receivers: u32,
     /// How many nodes must still ack before the messages stop counting towards their publisher's
     /// budget. Stalled nodes are left out.
-    pub(crate) awaited: Cell<u32>,
+    pub(crate) budget_acks: Cell<u32>,
     /// Whether the messages count towards their publisher's budget.
     pub(crate) charged: Cell<bool>,
     /// How many living nodes must still ack the messages before this node confirms them to their
     /// publisher or their origin.
-    open: Cell<u32>,
+    pending_acks: Cell<u32>,
+    /// How many nodes that are considered dead have yet to ack the messages.
     dead: Cell<u32>,
-    answered: Cell<Stage>,
+    stage: Cell<Stage>,
     /// The number of interested nodes that died or left without acking the messages.
     lost: Cell<u32>,
     /// Whether an interested node misses the messages although it is alive, because this node has
@@ -107,11 +108,11 @@ impl Flight {
             done_at: Cell::new(taken_at),
             is_awaited: Cell::new(false),
             receivers,
-            awaited: Cell::new(0),
+            budget_acks: Cell::new(0),
             charged: Cell::new(false),
-            open: Cell::new(0),
+            pending_acks: Cell::new(0),
             dead: Cell::new(0),
-            answered: Cell::new(Stage::Sent),
+            stage: Cell::new(Stage::Sent),
             lost: Cell::new(0),
             missed: Cell::new(false),
             is_droppable: false,
@@ -130,28 +131,32 @@ impl Flight {
     /// dead. That node still gets the messages if it is alive.
     pub(crate) fn excuse(&self) {
         invariant("only a node that has yet to ack is excused", || {
-            self.open.get() > 0
+            self.pending_acks.get() > 0
         });
-        self.open.set(self.open.get() - 1);
+        self.pending_acks.set(self.pending_acks.get() - 1);
         self.dead.set(self.dead.get() + 1);
     }
 
     /// Stops counting one node as outstanding, because it has acked the messages or never will.
     /// `excused` says that the node was counted among the dead ones.
     pub(crate) fn close(&self, excused: bool) {
-        let count = if excused { &self.dead } else { &self.open };
+        let count = if excused {
+            &self.dead
+        } else {
+            &self.pending_acks
+        };
         count.set(count.get() - 1);
     }
 
     /// Updates the delivery stage: `Reached` if only dead nodes have yet to ack, and `Done` if no
     /// node has. Returns the previous and the new stage, if they differ.
     pub(crate) fn advance(&self) -> Option<(Stage, Stage)> {
-        let stage = match (self.open.get(), self.dead.get()) {
+        let stage = match (self.pending_acks.get(), self.dead.get()) {
             (0, 0) => Stage::Done,
             (0, _) => Stage::Reached,
             _ => return None,
         };
-        let last = self.answered.replace(stage);
+        let last = self.stage.replace(stage);
         (last != stage).then_some((last, stage))
     }
 
@@ -161,16 +166,20 @@ impl Flight {
         if self.missed.get() || self.receivers == MISSED {
             MISSED
         } else {
-            let without = self.dead.get() + self.lost.get();
-            self.receivers.saturating_sub(without)
+            let missing = self.dead.get() + self.lost.get();
+            self.receivers.saturating_sub(missing)
         }
     }
 
     /// Counts down the nodes that must ack before the messages leave their publisher's budget. At
     /// zero, frees that budget, and adds the clients that may be read again to `resumed`.
-    pub(crate) fn await_less(&self, publishers: &mut Publishers, resumed: &mut Vec<ClientId>) {
-        self.awaited.set(self.awaited.get() - 1);
-        if self.awaited.get() == 0
+    pub(crate) fn count_budget_ack(
+        &self,
+        publishers: &mut Publishers,
+        resumed: &mut Vec<ClientId>,
+    ) {
+        self.budget_acks.set(self.budget_acks.get() - 1);
+        if self.budget_acks.get() == 0
             && self.charged.replace(false)
             && let Source::Client { client, .. } = self.source
         {
@@ -197,12 +206,12 @@ impl Tally {
         self.messages += u64::from(messages);
         self.bytes += bytes as usize;
         if !self.exempt {
-            flight.awaited.set(flight.awaited.get() + 1);
+            flight.budget_acks.set(flight.budget_acks.get() + 1);
         }
         if self.excused {
             flight.dead.set(flight.dead.get() + 1)
         } else {
-            flight.open.set(flight.open.get() + 1)
+            flight.pending_acks.set(flight.pending_acks.get() + 1)
         }
         self.flights.push(Rc::clone(flight));
     }

@@ -42,9 +42,15 @@ struct Wait {
 pub(crate) struct Questions {
     asked: u64,
     answered: u64,
-    /// The peer's [`Message::AskSwitched`] that this node has yet to answer: the question's number,
-    /// and the digest of the peer's ring.
-    theirs: Option<(u64, u64)>,
+    /// The peer's [`Message::AskSwitched`] that this node has yet to answer.
+    incoming: Option<Question>,
+}
+
+#[derive(Debug)]
+struct Question {
+    number: u64,
+    /// The digest of the asking node's ring.
+    ring: u64,
 }
 
 impl HandOff {
@@ -97,9 +103,10 @@ impl HandOff {
     /// owners or the wait has timed out. Returns whether this call has ended the wait.
     pub(super) fn end_if_due(&mut self, context: &Context) -> bool {
         let members = context.peers.members();
-        let mut open = members.filter(|it| it.traffic.questions.answered != self.number);
+        let mut pending = members.filter(|it| it.traffic.questions.answered != self.number);
         let is_over = |wait: &mut Wait| {
-            context.awake_time() >= wait.until || !open.any(|it| can_answer(context, it.instance()))
+            context.awake_time() >= wait.until
+                || !pending.any(|it| can_answer(context, it.instance()))
         };
         self.wait.take_if(is_over).is_some()
     }
@@ -120,7 +127,8 @@ impl HandOff {
     pub(super) fn wake_links(&self, context: &mut Context) {
         for peer in context.peers.members() {
             let questions = &peer.traffic.questions;
-            if questions.theirs.is_some() || self.is_waiting() && questions.asked != self.number {
+            let must_ask = self.is_waiting() && questions.asked != self.number;
+            if questions.incoming.is_some() || must_ask {
                 context.outputs.push_back(Output::Link(peer.instance()));
             }
         }
@@ -130,7 +138,8 @@ impl HandOff {
     pub(crate) fn next_due(&self, context: &mut Context, slot: Slot) -> Option<Message> {
         let asks = self.is_waiting() && can_answer(context, context.peers.get(slot)?.instance());
         let questions = &mut context.peers.get_mut(slot).traffic.questions;
-        if asks && std::mem::replace(&mut questions.asked, self.number) != self.number {
+        if asks && questions.asked != self.number {
+            questions.asked = self.number;
             let number = self.number;
             let ring = context.ring.digest();
             return Some(Message::AskSwitched { number, ring });
@@ -138,10 +147,11 @@ impl HandOff {
         // Confirm the switch to the new owners once this node has the peer's ring and has finished
         // with the former owners. A joining node confirms at once: it has sent nothing to any owner
         // yet, and asks the other members before it does.
-        let has_switched = |(_, ring): &mut (u64, u64)| {
-            !context.has_joined || self.finishing.is_empty() && *ring == context.ring.digest()
+        let has_switched = |question: &mut Question| {
+            !context.has_joined
+                || (self.finishing.is_empty() && question.ring == context.ring.digest())
         };
-        let (number, _) = questions.theirs.take_if(has_switched)?;
+        let Question { number, .. } = questions.incoming.take_if(has_switched)?;
         Some(Message::Switched { number })
     }
 }
@@ -154,7 +164,7 @@ impl Questions {
     }
 
     pub(crate) fn handle_question(&mut self, number: u64, ring: u64) {
-        self.theirs = Some((number, ring));
+        self.incoming = Some(Question { number, ring });
     }
 
     pub(crate) fn handle_answer(&mut self, number: u64) {

@@ -58,6 +58,7 @@ struct Direct {
     /// The cut-off time that [`InFlight::mark`] has set: a drain waits for the messages that were
     /// in flight then.
     marked_at: Option<Time>,
+    /// How many of the records in `unasked` were in flight at `marked_at`.
     marked: u64,
 }
 
@@ -93,7 +94,7 @@ impl InFlight {
             last,
             receivers,
         } = ack;
-        let (record, is_free) = self.outbox.done(stream, last);
+        let (record, may_move) = self.outbox.done(stream, last);
         if let Some(record) = record {
             let count = u64::from(record.header.count);
             context.stats.done_messages += count;
@@ -105,7 +106,7 @@ impl InFlight {
             self.release_publisher(context, &record, receivers);
         }
 
-        if is_free {
+        if may_move {
             self.revise(context, stream);
             self.hand_off.review_streams(context, &self.outbox);
         }
@@ -113,30 +114,34 @@ impl InFlight {
 
     /// Exempts records on topics with one order from their publishers' budgets, as far as memory
     /// allows, because their owners may wait for a stalled or slow node. Applies to the records
-    /// published no later than `since`, if `is_meant` accepts their owner and publisher.
+    /// published no later than `since`, if `applies_to` accepts their owner and publisher.
     pub(crate) fn exempt(
         &mut self,
         context: &mut Context,
         since: Time,
-        is_meant: impl Fn(Instance, ClientId) -> bool,
+        applies_to: impl Fn(Instance, ClientId) -> bool,
     ) {
         let max_bytes = context.limits.node_budget / EXEMPT_SHARE;
-        let exempt = self.outbox.exempt(since, max_bytes, is_meant);
+        let exempt = self.outbox.exempt(since, max_bytes, applies_to);
         discharge(context, exempt);
     }
 
     /// Begins to track messages that have just been queued for all interested nodes. They stay in
     /// flight until the last node has acked them.
     pub(crate) fn begin_flight(&mut self, context: &mut Context, flight: Rc<Flight>) {
-        self.direct.unasked += u64::from(!flight.is_acked_publish());
-        self.direct.marked += u64::from(self.is_marked(&flight));
+        if !flight.is_acked_publish() {
+            self.direct.unasked += 1;
+        }
+        if self.is_marked(&flight) {
+            self.direct.marked += 1;
+        }
         self.answer_if_due(context, &flight);
         if Rc::strong_count(&flight) > 1 {
             if let Source::Client { client, .. } = flight.source {
                 self.direct.messages += flight.messages;
                 self.direct.bytes += flight.bytes;
                 context.publishers.count_taken(client, flight.messages);
-                if flight.awaited.get() > 0 {
+                if flight.budget_acks.get() > 0 {
                     context.publishers.charge(client, flight.bytes);
                     flight.charged.set(true);
                     if context.publishers.is_half_used(client) {
@@ -152,7 +157,7 @@ impl InFlight {
             context.publishers.count_taken(client, flight.messages);
         }
         if let Some(flight) = Rc::into_inner(flight) {
-            arrive(context, &flight);
+            count_done(context, &flight);
         }
     }
 
@@ -176,17 +181,16 @@ impl InFlight {
         for flight in tally.flights {
             flight.done_at.set(flight.done_at.get().max(at));
             if !tally.exempt {
-                flight.await_less(&mut context.publishers, &mut resumed);
+                flight.count_budget_ack(&mut context.publishers, &mut resumed);
             }
             flight.close(tally.excused);
             self.answer_if_due(context, &flight);
             if let Some(flight) = Rc::into_inner(flight) {
-                let is_clients = matches!(flight.source, Source::Client { .. });
-                if is_clients {
+                if matches!(flight.source, Source::Client { .. }) {
                     self.direct.messages -= flight.messages;
                     self.direct.bytes -= flight.bytes;
                 }
-                arrive(context, &flight);
+                count_done(context, &flight);
             }
         }
 
@@ -211,15 +215,19 @@ impl InFlight {
 
         let is_first = last == Stage::Sent;
         let receivers = flight.receivers();
-        self.direct.unasked -= u64::from(is_first && !flight.is_acked_publish());
-        self.direct.marked -= u64::from(is_first && self.is_marked(flight));
+        if is_first && !flight.is_acked_publish() {
+            self.direct.unasked -= 1;
+        }
+        if is_first && self.is_marked(flight) {
+            self.direct.marked -= 1;
+        }
 
         match flight.source {
             Source::Client {
-                acked_on: Some(of_topic),
+                acked_on: Some(partition),
                 ..
             } if is_first => {
-                self.acked.discharge(of_topic, flight.bytes);
+                self.acked.discharge(partition, flight.bytes);
                 let receipt = (StreamId::DIRECT, flight.number);
                 self.acked.handle_published(context, receipt, receivers);
             }
@@ -310,8 +318,8 @@ impl InFlight {
     fn release_publisher(&mut self, context: &mut Context, record: &Undone, receivers: u32) {
         let header = record.header;
         let bytes = record.body.len();
-        if let Some(of_topic) = record.acked_on {
-            self.acked.discharge(of_topic, bytes);
+        if let Some(partition) = record.acked_on {
+            self.acked.discharge(partition, bytes);
             let receipt = (header.stream, header.last());
             self.acked.handle_published(context, receipt, receivers);
         }
@@ -354,7 +362,11 @@ impl InFlight {
     /// owner, only dead nodes lack.
     pub(crate) fn undone_by_owner(&self, me: Instance) -> BTreeMap<Instance, Amount> {
         let mut undone = BTreeMap::<Instance, Amount>::new();
-        for (target, record) in self.outbox.undone().filter(|it| !it.1.is_reached) {
+        for (target, record) in self
+            .outbox
+            .undone()
+            .filter(|(_, record)| !record.is_reached)
+        {
             let amount = undone.entry(target).or_default();
             amount.add(record.header.count.into(), record.body.len());
         }
@@ -391,14 +403,21 @@ impl InFlight {
 
     /// Whether a living node lacks a message that was in flight at [`InFlight::mark`].
     pub(crate) fn has_marked(&self) -> bool {
-        let mut undone = self.outbox.undone().filter(|it| !it.1.is_reached);
-        self.direct.marked > 0 || undone.any(|it| Some(it.1.taken_at) <= self.direct.marked_at)
+        let mut undone = self
+            .outbox
+            .undone()
+            .filter(|(_, record)| !record.is_reached);
+        self.direct.marked > 0
+            || undone.any(|(_, record)| Some(record.taken_at) <= self.direct.marked_at)
     }
 
     /// Whether no message is in flight. With `ignores_acked`, messages whose publisher has asked
     /// for an ack do not count.
     pub(crate) fn is_drained(&self, ignores_acked: bool) -> bool {
-        let mut undone = self.outbox.undone().filter(|it| !it.1.is_reached);
+        let mut undone = self
+            .outbox
+            .undone()
+            .filter(|(_, record)| !record.is_reached);
         self.direct.unasked == 0
             && (ignores_acked || self.direct.messages == 0)
             && undone.all(|(_, record)| ignores_acked && record.acked_on.is_some())
@@ -429,7 +448,7 @@ fn discharge(context: &mut Context, messages: impl IntoIterator<Item = (ClientId
 
 /// Adds a local client's record to the statistics of completed messages and their latency. Called
 /// once each interested node has acked the record, or never will.
-fn arrive(context: &mut Context, flight: &Flight) {
+fn count_done(context: &mut Context, flight: &Flight) {
     let Source::Client { trace, .. } = flight.source else {
         return;
     };

@@ -109,20 +109,24 @@ impl Origin {
             }
             let stream = Self::stream_of(context, topic);
             if stream != StreamId::DIRECT {
-                self.accumulated_messages += u64::from(accumulator.is_some());
                 match &mut accumulator {
-                    Some(it) => it.add(stream, topic, &chunk[span.range()], context.now),
+                    Some(accumulator) => {
+                        self.accumulated_messages += 1;
+                        accumulator.add(stream, topic, &chunk[span.range()], context.now);
+                    }
                     None => self.ordered.add(stream, span.range()),
                 }
                 continue;
             }
 
-            let is_alike = !context.slow_links.is_any() || {
-                let next = slow_links::policies_of(context, topic);
-                std::mem::replace(&mut policies, next) == next
-            };
+            let previous_policies = policies;
+            if context.slow_links.is_any() {
+                policies = slow_links::policies_of(context, topic);
+            }
             match &mut direct {
-                Some(run) if may_join(&run.range, &span.range()) && is_alike => {
+                Some(run)
+                    if may_join(&run.range, &span.range()) && policies == previous_policies =>
+                {
                     run.range.end = span.range().end;
                     run.count += 1;
                 }
@@ -139,15 +143,17 @@ impl Origin {
         }
         self.end_buffer(context, owner, receiver, chunk);
 
-        if let Some(it) = accumulator {
-            context.publishers.charge_bytes(client, it.cost() - charged);
-            self.fill_window(context, owner, receiver, client, it);
+        if let Some(accumulator) = accumulator {
+            context
+                .publishers
+                .charge_bytes(client, accumulator.cost() - charged);
+            self.fill_window(context, owner, receiver, client, accumulator);
         } else if !self.ordered.is_empty() {
             self.send_gathered(context, owner, receiver, client, chunk, spans);
         }
 
         self.replay.note_unacked(spans.len());
-        let mut grouped = self.groups.share_out(&context.nodes, chunk, spans);
+        let mut grouped = self.groups.match_messages(&context.nodes, chunk, spans);
         if !grouped.is_empty() {
             pacing::name_publisher(context, client, &mut grouped);
             let publisher = (context.me, client.0);
@@ -215,7 +221,7 @@ impl Origin {
             context.outputs.push_back(Output::Hop(id, taken));
             if let Some(target) = assigned.to {
                 let record = Buffered::whole(context.me, assigned.header, &bytes);
-                self.give(context, owner, receiver, target, record, assigned.stamp);
+                self.send_to_owner(context, owner, receiver, target, record, assigned.stamp);
             }
         }
 
@@ -227,10 +233,12 @@ impl Origin {
         let Some(rule) = context.orders.rule_of(topic) else {
             return StreamId::DIRECT;
         };
-        match (rule.keep > 0, rule.order) {
-            (true, _) => StreamId::values(context.partitions.of_topic(topic)),
-            (false, TopicOrder::Topic) => StreamId::ordered(context.partitions.of_topic(topic)),
-            (false, TopicOrder::Publisher) => StreamId::DIRECT,
+        if rule.keep > 0 {
+            return StreamId::values(context.partitions.of_topic(topic));
+        }
+        match rule.order {
+            TopicOrder::Topic => StreamId::ordered(context.partitions.of_topic(topic)),
+            TopicOrder::Publisher => StreamId::DIRECT,
         }
     }
 
@@ -280,7 +288,7 @@ impl Origin {
     }
 
     /// Passes a record on topics with one order to their owner `target`, which may be this node.
-    fn give(
+    fn send_to_owner(
         &mut self,
         context: &mut Context,
         owner: &mut Owner,
@@ -297,7 +305,7 @@ impl Origin {
         if target == me && is_value {
             let origin = me;
             let body = chunk.slice(record.range).into();
-            let keep = Inner::AppendToLog(
+            let append = Inner::AppendToLog(
                 Record {
                     origin,
                     header,
@@ -305,7 +313,7 @@ impl Origin {
                 },
                 stamp,
             );
-            context.outputs.push_back(Output::Inner(keep));
+            context.outputs.push_back(Output::Inner(append));
         } else if target == me {
             let source = Source::Stream {
                 origin: me,
@@ -333,12 +341,12 @@ impl Origin {
     ) {
         receiver.end_buffer(context, chunk);
         context.close_batches(chunk);
-        self.give_due(context, owner, receiver);
+        self.send_due(context, owner, receiver);
     }
 
     /// Sends each record that is scheduled for sending or resending to its owner, including records
     /// that get scheduled during this call.
-    pub(crate) fn give_due(
+    pub(crate) fn send_due(
         &mut self,
         context: &mut Context,
         owner: &mut Owner,
@@ -350,7 +358,7 @@ impl Origin {
                 header.set_resent(true);
             }
             let whole = Buffered::whole(context.me, header, &record.body);
-            self.give(context, owner, receiver, target, whole, record.stamp);
+            self.send_to_owner(context, owner, receiver, target, whole, record.stamp);
             receiver.end_buffer(context, &record.body);
             context.close_batches(&record.body);
         }

@@ -54,7 +54,7 @@ pub(crate) struct StreamState {
     /// The owner that this partition's records are sent to.
     target: Instance,
     /// The version of the ring at which the partition's owner was last looked up.
-    checked: u64,
+    ring_version: u64,
     undone: SmallDeque<Undone>,
     /// How many of `undone`, from the front, were copied out of their read buffers.
     compacted: usize,
@@ -66,7 +66,7 @@ pub(crate) struct StreamState {
     /// too.
     moving: Option<Time>,
     /// When the unfinished records were last resent to their owner.
-    sent_again: Time,
+    resent_at: Time,
 }
 
 /// A record on topics with one order that has no sequence numbers and no owner yet.
@@ -121,12 +121,12 @@ impl Outbox {
         let state = self.streams.get_or_insert_with(new.stream, || StreamState {
             next: MessageSeq::FIRST,
             target: Instance(0),
-            checked: u64::MAX,
+            ring_version: u64::MAX,
             undone: SmallDeque::default(),
             compacted: 0,
             assigned: 0,
             moving: None,
-            sent_again: taken_at,
+            resent_at: taken_at,
         });
 
         let New {
@@ -137,10 +137,10 @@ impl Outbox {
             taken_at,
             acked_on,
         } = new;
-        if state.undone.is_empty() && state.checked != version {
+        if state.undone.is_empty() && state.ring_version != version {
             let Desired { owner, is_held } = desired();
             state.target = owner;
-            state.checked = version;
+            state.ring_version = version;
             state.moving = is_held.then_some(taken_at);
         }
 
@@ -165,7 +165,9 @@ impl Outbox {
         });
 
         let to = state.moving.is_none().then_some(state.target);
-        state.assigned += usize::from(to.is_some());
+        if to.is_some() {
+            state.assigned += 1;
+        }
         Assigned { header, stamp, to }
     }
 
@@ -196,11 +198,18 @@ impl Outbox {
         // Lower the count of records sent to the owner only if it includes this record. It may not:
         // the count is reset when the owner refuses a later record, and that refusal can arrive
         // first, while this record's ack waits for a disk sync.
-        state.assigned -= usize::from(index < state.assigned);
-        state.compacted -= usize::from(index < state.compacted);
+        if index < state.assigned {
+            state.assigned -= 1;
+        }
+        if index < state.compacted {
+            state.compacted -= 1;
+        }
         let record = state.undone.remove(index);
-        let exempt = record.iter().filter(|record| record.exempt);
-        self.exempt_bytes -= exempt.map(Undone::cost).sum::<usize>();
+        if let Some(record) = &record
+            && record.exempt
+        {
+            self.exempt_bytes -= record.cost();
+        }
         (record, state.moving.is_some() && state.assigned == 0)
     }
 
@@ -216,7 +225,11 @@ impl Outbox {
         let state = self.streams.get_mut(&stream)?;
         let record = state.undone.get_mut(state.find(last)?)?;
         let bytes = self.exempt_bytes + if record.exempt { 0 } else { record.cost() };
-        let before = (bytes <= max_bytes).then(|| record.clone())?;
+        if bytes > max_bytes {
+            return None;
+        }
+
+        let before = record.clone();
         self.exempt_bytes = bytes;
         record.exempt = true;
         record.is_reached = true;
@@ -258,22 +271,22 @@ impl Outbox {
     }
 
     /// Exempts records from their publishers' budgets, until all exempt records take `max_bytes`.
-    /// Applies to those published no later than `since`, if `is_meant` accepts their owner and
+    /// Applies to those published no later than `since`, if `applies_to` accepts their owner and
     /// publisher. Returns the publisher and the length of each newly exempt record.
     pub(crate) fn exempt(
         &mut self,
         since: Time,
         max_bytes: usize,
-        is_meant: impl Fn(Instance, ClientId) -> bool,
+        applies_to: impl Fn(Instance, ClientId) -> bool,
     ) -> Vec<(ClientId, usize)> {
         let mut exempt = Vec::new();
-        let is_meant = &is_meant;
+        let applies_to = &applies_to;
         let records = self.streams.values_mut().flat_map(|state| {
             let owner = state.target;
             state
                 .undone
                 .iter_mut()
-                .filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
+                .filter(move |it| applies_to(owner, ClientId(it.header.publisher)))
         });
         for record in records.filter(|record| !record.exempt && record.taken_at <= since) {
             if self.exempt_bytes + record.cost() > max_bytes {
@@ -300,7 +313,7 @@ impl Outbox {
         waited: &mut Times,
     ) -> Option<(Instance, Vec<Undone>)> {
         let state = self.streams.get_mut(&stream)?;
-        state.checked = version;
+        state.ring_version = version;
         invariant(
             "a stream holds records back only while it waits to move",
             || {
@@ -324,7 +337,7 @@ impl Outbox {
         // Add the time for which records were held back to the statistics of owner changes. For
         // last values, do so only if the owner has really changed, because they are also held back
         // after an owner has refused a record.
-        let has_moved = moves || since.is_some() && !stream.is_values();
+        let has_moved = moves || (since.is_some() && !stream.is_values());
         if has_moved && !state.undone.is_empty() {
             waited.observe(now.saturating_sub(since.unwrap_or(now)), 1);
         }
@@ -359,8 +372,8 @@ impl Outbox {
         let streams = self.streams.iter_mut();
         for (_, state) in streams.filter(|(stream, _)| stream.is_values()) {
             let since = state.undone.front().map_or(now, |record| record.taken_at);
-            if now.saturating_sub(since.max(state.sent_again)) >= RESEND_VALUES_AFTER {
-                state.sent_again = now;
+            if now.saturating_sub(since.max(state.resent_at)) >= RESEND_VALUES_AFTER {
+                state.resent_at = now;
                 let assigned = state.undone.iter().take(state.assigned);
                 late.extend(assigned.map(|record| (state.target, record.clone())));
             }

@@ -96,7 +96,7 @@ impl Owner {
             }
             if stream.is_values() {
                 let body = chunk.slice(range).into();
-                let keep = Inner::AppendToLog(
+                let append = Inner::AppendToLog(
                     Record {
                         origin,
                         header,
@@ -104,7 +104,7 @@ impl Owner {
                     },
                     stamp,
                 );
-                context.outputs.push_back(Output::Inner(keep));
+                context.outputs.push_back(Output::Inner(append));
                 return Ok(());
             }
 
@@ -144,7 +144,7 @@ impl Owner {
         } = record;
 
         let mark = self.match_messages(context, chunk, range.clone())?;
-        count_for_the_unknown(context, &header);
+        count_unknown_interest(context, &header);
         let receivers = match (&self.runs[..], mark) {
             ([run], Some(Mark::Trace(id))) => {
                 trace_served(context, id, run.set);
@@ -230,7 +230,10 @@ impl Owner {
         let mut last = None;
         for_each_message(chunk, range, context.limits.frames, |span| {
             let topic = span.topic(chunk);
-            let (found, topic) = marked(topic).map_or((None, topic), |(it, of)| (Some(it), of));
+            let (found, topic) = match marked(topic) {
+                Some((found, subject)) => (Some(found), subject),
+                None => (None, topic),
+            };
             mark = mark.or(found);
 
             let set = nodes.find_next(topic, &mut last);
@@ -340,10 +343,9 @@ fn route(
     if !peer.is_member() {
         let reason = peer.loss();
         context.stats.drop(reason, messages, bytes);
-        ranges
-            .iter()
-            .map(|range| &chunk[range.clone()])
-            .for_each(|it| context.note_drop(it, reason));
+        for range in ranges {
+            context.note_drop(&chunk[range.clone()], reason);
+        }
         flight.lose(reason);
         return;
     }
@@ -369,7 +371,7 @@ fn route(
 
 /// Counts messages as dropped, once for each living node whose subscriptions are unknown, because
 /// its clients may have wanted them. Losses at a dead node are counted if that node returns.
-fn count_for_the_unknown(context: &mut Context, header: &Header) {
+fn count_unknown_interest(context: &mut Context, header: &Header) {
     let unknown = context
         .peers
         .awaited()

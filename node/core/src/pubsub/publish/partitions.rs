@@ -10,17 +10,23 @@ use crate::memory::TopicName;
 use crate::wire::PartitionId;
 
 /// The cache of topics' partitions is cleared when it has this many entries.
-const MOST_REMEMBERED: usize = 1 << u16::BITS;
+const MAX_ENTRIES: usize = 1 << u16::BITS;
 
 /// Caches the partition of each topic key: the part of a topic, up to its first space, that
 /// determines the partition.
 #[derive(Debug, Default)]
 pub(crate) struct Partitions {
-    entries: Vec<(TopicName, PartitionId)>,
+    entries: Vec<Entry>,
     /// Positions in `entries`. Unlike a table of whole entries, this table fits into the
     /// processor's cache.
     positions: HashTable<u16>,
     hasher: RandomState,
+}
+
+#[derive(Debug)]
+struct Entry {
+    key: TopicName,
+    partition: PartitionId,
 }
 
 impl Partitions {
@@ -28,20 +34,23 @@ impl Partitions {
     pub(crate) fn of_key(&mut self, key: &[u8]) -> PartitionId {
         let entries = &mut self.entries;
         let hash = self.hasher.hash_one(key);
-        let is_it = |at: &u16| *entries[usize::from(*at)].0 == *key;
-        if let Some(at) = self.positions.find(hash, is_it) {
-            return entries[usize::from(*at)].1;
+        let has_key = |at: &u16| *entries[usize::from(*at)].key == *key;
+        if let Some(at) = self.positions.find(hash, has_key) {
+            return entries[usize::from(*at)].partition;
         }
 
-        if entries.len() >= MOST_REMEMBERED {
+        if entries.len() >= MAX_ENTRIES {
             entries.clear();
             self.positions.clear();
         }
 
         let at = entries.len() as u16;
         let partition = Partition::of_key(key).into();
-        entries.push((key.into(), partition));
-        let hash_of = |at: &u16| self.hasher.hash_one(&entries[usize::from(*at)].0);
+        entries.push(Entry {
+            key: key.into(),
+            partition,
+        });
+        let hash_of = |at: &u16| self.hasher.hash_one(&entries[usize::from(*at)].key);
         self.positions.insert_unique(hash, at, hash_of);
         partition
     }
@@ -58,7 +67,7 @@ mod tests {
     #[test]
     fn the_cache_stays_correct_and_bounded_when_it_overflows() {
         let mut partitions = Partitions::default();
-        for number in 0..MOST_REMEMBERED + 100 {
+        for number in 0..MAX_ENTRIES + 100 {
             let key = number.to_le_bytes();
             let first = partitions.of_key(&key);
             assert_eq!(partitions.of_key(&key), first);

@@ -14,11 +14,11 @@ use crate::wire::PartitionId;
 
 /// After each tick, this many messages are counted exactly in the statistics of topics. From then
 /// until the next tick, only a random sample is counted.
-const EXACT_A_TICK: u32 = 2000;
+const EXACT_PER_TICK: u32 = 2000;
 
 /// The most topics whose traffic is counted separately. Messages on any other topic go into one
 /// shared counter.
-const REMEMBERED: usize = 4096;
+const MAX_TOPICS: usize = 4096;
 
 /// How many of the busiest topics are listed.
 pub(crate) const LISTED: usize = 20;
@@ -28,11 +28,11 @@ const KEY_BYTES: usize = 64;
 
 /// A topic below this rate, in messages a second, is never listed among the busiest. Its counters
 /// are dropped if too many topics are tracked.
-const FORGOTTEN_BELOW: f64 = 0.05;
+const MIN_RATE: f64 = 0.05;
 
 /// The factor by which a topic's message rate must exceed that of a topic in the list of the
 /// busiest, to replace it. This keeps the list from changing with every update.
-const TAKE_OVER: f64 = 1.25;
+const HYSTERESIS: f64 = 1.25;
 
 /// The traffic of one topic.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -81,7 +81,7 @@ impl Topics {
         Self {
             topics: HashMap::default(),
             others: 0,
-            exact_left: EXACT_A_TICK,
+            exact_left: EXACT_PER_TICK,
             skip: 0,
             random: 0x9e37_79b9_7f4a_7c15,
             updated_at: now,
@@ -115,7 +115,7 @@ impl Topics {
     pub(crate) fn count(&mut self, whole_key: &[u8], messages: u64, bytes: u64) {
         let key = &whole_key[..whole_key.len().min(KEY_BYTES)];
         if !self.topics.contains_key(key) {
-            if self.topics.len() >= REMEMBERED {
+            if self.topics.len() >= MAX_TOPICS {
                 self.others += messages;
                 return;
             }
@@ -141,7 +141,7 @@ impl Topics {
     /// Renews the number of messages that are counted exactly before sampling begins. Also updates
     /// the topics' rates, if that is due.
     pub(crate) fn tick(&mut self, now: Time) {
-        self.exact_left = EXACT_A_TICK;
+        self.exact_left = EXACT_PER_TICK;
         let since = now.saturating_sub(self.updated_at);
         if since >= RANK_TOPICS_EVERY {
             self.updated_at = now;
@@ -163,16 +163,16 @@ impl Topics {
             traffic.bytes = 0;
         }
 
-        if self.topics.len() > REMEMBERED / 2 {
+        if self.topics.len() > MAX_TOPICS / 2 {
             self.topics
-                .retain(|_, traffic| traffic.messages_per_second >= FORGOTTEN_BELOW);
+                .retain(|_, traffic| traffic.messages_per_second >= MIN_RATE);
         }
 
-        if self.topics.len() >= REMEMBERED {
+        if self.topics.len() >= MAX_TOPICS {
             // The table is full even without idle topics. Drop its quieter half, so that new topics
             // can be counted.
             let mut rates: Vec<f64> = self.topics.values().map(Traffic::rank).collect();
-            let (_, median, _) = rates.select_nth_unstable_by(REMEMBERED / 2, f64::total_cmp);
+            let (_, median, _) = rates.select_nth_unstable_by(MAX_TOPICS / 2, f64::total_cmp);
             let median = *median;
             self.topics.retain(|_, traffic| traffic.rank() > median);
         }
@@ -190,7 +190,7 @@ impl Topics {
             right.rank().total_cmp(&left.rank()).then(a.cmp(b))
         });
         for (rank, (_, traffic)) in all.into_iter().enumerate() {
-            let listed = rank < LISTED && traffic.messages_per_second >= FORGOTTEN_BELOW;
+            let listed = rank < LISTED && traffic.messages_per_second >= MIN_RATE;
             if !listed {
                 traffic.listed_messages = 0;
             }
@@ -227,7 +227,7 @@ impl Topics {
 impl Traffic {
     fn rank(&self) -> f64 {
         if self.listed {
-            self.messages_per_second * TAKE_OVER
+            self.messages_per_second * HYSTERESIS
         } else {
             self.messages_per_second
         }
@@ -307,7 +307,7 @@ mod tests {
                 topics.count(format!("{number}").as_bytes(), 1, 1);
             }
         });
-        assert!(topics.topics.len() <= REMEMBERED);
+        assert!(topics.topics.len() <= MAX_TOPICS);
         seconds(&mut topics, 10, 20, |topics| {
             topics.count(b"new", 1000, 1);
         });

@@ -205,14 +205,18 @@ impl Batches {
             policy,
         } = addition;
 
-        let kind = flight.map_or(Kind::Publish, |_| Kind::Deliver);
+        let kind = if flight.is_some() {
+            Kind::Deliver
+        } else {
+            Kind::Publish
+        };
         if !self.quotas.is_empty() && flight.is_some() {
             self.end_gaps(policy.as_deref(), chunk);
         }
 
         let joins = self.queue.back().is_some_and(|queued| {
             let is_alike =
-                (queued.tally.exempt, queued.tally.excused) == (tally.exempt, tally.excused);
+                queued.tally.exempt == tally.exempt && queued.tally.excused == tally.excused;
             let has_room = queued.batch.has_room() && queued.parts.is_empty();
             is_alike
                 && queued.kind == kind
@@ -246,7 +250,8 @@ impl Batches {
         }
 
         if let Some(policy) = &last.policy {
-            let cost = header.length as usize + RECORD_BYTES + usize::from(!joins) * BATCH_BYTES;
+            let overhead = if joins { 0 } else { BATCH_BYTES };
+            let cost = header.length as usize + RECORD_BYTES + overhead;
             last.cost += cost;
             self.quotas.entry(policy.prefix.clone()).or_default().bytes += cost;
         }
@@ -260,7 +265,7 @@ impl Batches {
             .iter()
             .filter(|(_, quota)| quota.gap_policy.is_some())
             .filter(|(prefix, _)| policy.is_none_or(|it| it.prefix == **prefix));
-        for prefix in due.map(|it| it.0.clone()).collect::<Vec<_>>() {
+        for prefix in due.map(|(prefix, _)| prefix.clone()).collect::<Vec<_>>() {
             self.close_batch(chunk);
             self.end_gap(&prefix);
         }
@@ -295,37 +300,40 @@ impl Batches {
         quota.gap_policy = Some(Rc::clone(policy));
     }
 
-    /// Drops the oldest batches that fall under `policy`, until at most `most` bytes wait under it.
-    /// Reports of the loss for the peer take their places in the queue. Returns the dropped
+    /// Drops the oldest batches that fall under `policy`, until at most `limit` bytes wait under
+    /// it. Reports of the loss for the peer take their places in the queue. Returns the dropped
     /// batches.
     pub(crate) fn drop_oldest(
         &mut self,
         policy: &Rc<Policy>,
         subscriptions: &Prefixes,
-        most: usize,
+        limit: usize,
     ) -> Vec<(Vec<Bytes>, Tally)> {
         let quota = self.quotas.get_mut(&policy.prefix).expect("it is full");
         let mut dropped = Vec::new();
-        let mut passed = Vec::<Waiting>::new();
+        let mut retained = Vec::<Waiting>::new();
         // Collect the reports that will replace the dropped batches. Each has its index in
-        // `passed`, the list of entries that return to the queue. While `is_open`, further drops
-        // join the last report.
+        // `retained`, the list of entries that return to the queue. While `is_open`, further
+        // drops join the last report.
         let mut gaps = Vec::<(usize, Gap)>::new();
         let mut is_open = false;
-        while quota.bytes > most
+        while quota.bytes > limit
             && let Some(oldest) = self.queue.pop_front()
         {
             if !oldest.is_in(policy) || !oldest.parts.is_empty() {
-                is_open &= oldest.policy.is_some() || oldest.kind != Kind::Deliver;
-                passed.push(oldest);
+                if oldest.policy.is_none() && oldest.kind == Kind::Deliver {
+                    is_open = false;
+                }
+                retained.push(oldest);
                 continue;
             }
 
             quota.bytes -= oldest.cost;
-            if !std::mem::replace(&mut is_open, true) {
-                gaps.push((passed.len(), Gap::default()));
+            if !is_open {
+                is_open = true;
+                gaps.push((retained.len(), Gap::default()));
                 let placeholder = Waiting::of_gap(oldest.number, Gap::default(), policy);
-                passed.push(Waiting {
+                retained.push(Waiting {
                     after: oldest.after,
                     ..placeholder
                 });
@@ -347,15 +355,14 @@ impl Batches {
         }
 
         for (at, gap) in gaps {
-            passed[at].cost += gap.cost();
-            quota.bytes += passed[at].cost;
-            passed[at].kind = Kind::Gap(gap);
+            retained[at].cost += gap.cost();
+            quota.bytes += retained[at].cost;
+            retained[at].kind = Kind::Gap(gap);
         }
 
-        passed
-            .into_iter()
-            .rev()
-            .for_each(|it| self.queue.push_front(it));
+        for waiting in retained.into_iter().rev() {
+            self.queue.push_front(waiting);
+        }
         dropped
     }
 
@@ -424,7 +431,11 @@ impl Batches {
         if first.parts.is_empty() && first.bytes() > WHOLE_BYTES {
             first.parts = cut(&first.message());
         }
-        (first.parts.len() > 1).then(|| first.parts.pop_front())?
+        if first.parts.len() > 1 {
+            first.parts.pop_front()
+        } else {
+            None
+        }
     }
 
     /// Returns the body and the bookkeeping of each batch of published messages for the peer's

@@ -12,15 +12,15 @@ use crate::wire::pubsub::{Change, RecordAck, Restored};
 
 /// The most changes of subscriptions in one message, so that processing it does not block the peer
 /// for long.
-const CHANGES_AT_ONCE: usize = 4096;
+const MAX_CHANGES: usize = 4096;
 
 /// The most records that an owner reports to their origin as delivered in one message.
-const MOST_DONE: usize = 4096;
+const MAX_ACKS: usize = 4096;
 
 /// A merge can restore a last value that was overwritten, and peers get a notice of that. At most
 /// this many notices wait for one peer. If one is dropped, the peer's subscribers get the value
 /// only when the peer next reads a complete page of its partition.
-const MOST_RESTORED: usize = 4096;
+const MAX_RESTORED: usize = 4096;
 
 /// Tracks which control messages must be sent to a peer. They are built when its link is ready for
 /// them.
@@ -98,7 +98,7 @@ impl Due {
     }
 
     pub(crate) fn queue_restored(&mut self, restored: &Restored) {
-        if self.restored.len() < MOST_RESTORED && restored.name.len() <= MAX_PREFIX_BYTES {
+        if self.restored.len() < MAX_RESTORED && restored.name.len() <= MAX_PREFIX_BYTES {
             self.restored.push_back(restored.clone());
         }
     }
@@ -121,7 +121,7 @@ impl Due {
         }
         self.changes.push_back(change);
         let waiting = self.changes.len();
-        if waiting > subscriptions.max(CHANGES_AT_ONCE) {
+        if waiting > subscriptions.max(MAX_CHANGES) {
             self.changes.clear();
             self.greeting = true;
         }
@@ -146,7 +146,7 @@ impl Due {
         invariant("each waiting change of subscriptions has a version", || {
             self.changes.len() as u64 <= version
         });
-        let count = self.changes.len().min(CHANGES_AT_ONCE);
+        let count = self.changes.len().min(MAX_CHANGES);
         let changes = self
             .changes
             .drain(..count)
@@ -168,12 +168,12 @@ impl Due {
     }
 
     pub(super) fn take_reached(&mut self) -> Option<Vec<RecordAck>> {
-        let count = self.reached.len().min(MOST_DONE);
+        let count = self.reached.len().min(MAX_ACKS);
         (count > 0).then(|| self.reached.drain(..count).collect())
     }
 
     pub(super) fn take_done(&mut self) -> Option<Vec<RecordAck>> {
-        let count = self.done.len().min(MOST_DONE);
+        let count = self.done.len().min(MAX_ACKS);
         (count > 0).then(|| self.done.drain(..count).collect())
     }
 

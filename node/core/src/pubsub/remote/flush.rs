@@ -19,14 +19,18 @@ pub(crate) struct Flush {
     confirmed: Option<u64>,
     /// The peer's flush that this node has yet to confirm: its number, and the last batches that
     /// must be sent before the confirmation.
-    theirs: Option<(u64, Tail)>,
+    incoming: Option<(u64, Tail)>,
 }
 
 impl Flush {
     /// The message that asks the peer to confirm that it has sent all queued messages. Returns
     /// `None` if the request with the number `version` was already sent.
     pub(crate) fn take_request(&mut self, version: u64) -> Option<Message> {
-        (self.asked.replace(version) != Some(version)).then_some(Message::Flush { version })
+        if self.asked == Some(version) {
+            return None;
+        }
+        self.asked = Some(version);
+        Some(Message::Flush { version })
     }
 
     /// Requests the flush again, because the confirmation may be lost with the peer's last session.
@@ -35,11 +39,13 @@ impl Flush {
     }
 
     pub(super) fn handle_request(&mut self, version: u64, outgoing: &Outgoing) {
-        self.theirs = Some((version, outgoing.tail()));
+        self.incoming = Some((version, outgoing.tail()));
     }
 
     pub(super) fn take_confirmation(&mut self, outgoing: &Outgoing) -> Option<Message> {
-        let (version, _) = self.theirs.take_if(|(_, tail)| outgoing.has_sent(*tail))?;
+        let (version, _) = self
+            .incoming
+            .take_if(|(_, tail)| outgoing.has_sent(*tail))?;
         Some(Message::Flushed { version })
     }
 

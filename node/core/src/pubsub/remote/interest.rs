@@ -60,7 +60,8 @@ impl PeerInterest {
     /// Adds the peer's subscriptions to `index`, so that published messages are matched against
     /// them.
     pub(super) fn index(&mut self, slot: Slot, index: &mut PrefixIndex) {
-        if !std::mem::replace(&mut self.is_indexed, true) {
+        if !self.is_indexed {
+            self.is_indexed = true;
             self.deleted.clear();
             for prefix in &self.prefixes {
                 index.insert(prefix, slot);
@@ -71,9 +72,10 @@ impl PeerInterest {
     /// Removes the peer's subscriptions from `index`. Returns the peer's groups, which this node
     /// must take over.
     pub(super) fn unindex(&mut self, slot: Slot, index: &mut PrefixIndex) -> Vec<Orphan> {
-        if !std::mem::replace(&mut self.is_indexed, false) {
+        if !self.is_indexed {
             return Vec::new();
         }
+        self.is_indexed = false;
         for prefix in &self.prefixes {
             index.remove(prefix, slot);
         }
@@ -139,7 +141,7 @@ impl PeerInterest {
             // That list will reflect them.
             return;
         }
-        let fits = |change: &Change| change.1.len() <= MAX_PREFIX_BYTES;
+        let fits = |(_, prefix): &Change| prefix.len() <= MAX_PREFIX_BYTES;
         for (add, prefix) in changes.into_iter().filter(fits) {
             if self.is_indexed && add {
                 index.insert(&prefix, slot);

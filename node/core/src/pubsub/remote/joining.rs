@@ -50,12 +50,14 @@ impl Joining {
     /// Whether all members have answered this node's greeting, so that this node may join.
     pub(crate) fn may_join(&self, context: &Context, now: Time) -> bool {
         let mut members = context.peers.awaited().peekable();
-        let is_alone = members.peek().is_none();
-        is_alone
-            || self.answered_since.is_some_and(|since| {
-                members.any(|peer| peer.traffic.answers.has_joined)
-                    || now.saturating_sub(since) >= JOINT_START_WAIT
-            })
+        if members.peek().is_none() {
+            return true;
+        }
+        let Some(since) = self.answered_since else {
+            return false;
+        };
+        members.any(|peer| peer.traffic.answers.has_joined)
+            || now.saturating_sub(since) >= JOINT_START_WAIT
     }
 
     /// Whether this node knows the groups of the mesh, including those on its members' disks. That
@@ -89,10 +91,11 @@ impl Joining {
         for peer in context.peers.iter_mut() {
             if peer.is_member() && !peer.traffic.interest.is_known() {
                 peer.traffic.answers.is_missing = true;
-                let warning = Output::JoinedWithout(peer.instance());
-                context
-                    .outputs
-                    .extend(peer.state().is_awaited().then_some(warning));
+                if peer.state().is_awaited() {
+                    context
+                        .outputs
+                        .push_back(Output::JoinedWithout(peer.instance()));
+                }
             }
         }
         self.check_answers(context);
@@ -140,7 +143,8 @@ impl Joining {
     pub(crate) fn resume_if_due(&mut self, now: Time) {
         let has_waited = |since: Time| now.saturating_sub(since) >= GREETING_TIMEOUT;
         let is_over = self.answered_since.is_some() || self.paused_since.is_some_and(has_waited);
-        if is_over && self.paused_since.take().is_some() {
+        if is_over && self.is_paused() {
+            self.paused_since = None;
             self.is_resumed = true;
         }
     }
@@ -196,8 +200,11 @@ impl Joining {
     /// for this node's ack. They may while this node keeps failing and returning, and afterwards
     /// until all agree on a ring that includes it.
     pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
-        self.may_be_skipped = mesh.own_standby() == Some(Standby::Flapping)
-            || self.may_be_skipped && !(mesh.is_in_ring() && mesh.is_agreed());
+        if mesh.own_standby() == Some(Standby::Flapping) {
+            self.may_be_skipped = true;
+        } else if self.may_be_skipped && mesh.is_in_ring() && mesh.is_agreed() {
+            self.may_be_skipped = false;
+        }
     }
 
     /// Whether the publishers' wait after a pause of this node has ended since the last call.

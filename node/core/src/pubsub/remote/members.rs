@@ -9,6 +9,7 @@ mod messages;
 
 use std::collections::BTreeSet;
 
+use super::Pause;
 use super::joining::Joining;
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Topology};
@@ -301,11 +302,14 @@ impl Members {
         let is_stalled = peer.status().is_stalled;
         let has_messages = || peer.unacked_amount().messages > 0;
         let delays_drain = context.clients.is_withdrawn() && has_messages();
-        let is_in_the_way = is_dead && is_overfull && has_messages()
-            || is_stalled && (!context.exempt(slot) || delays_drain);
+        let mut is_blocking = is_dead && is_overfull && has_messages();
+        if !is_blocking && is_stalled {
+            let is_all_exempt = context.exempt(slot);
+            is_blocking = !is_all_exempt || delays_drain;
+        }
         // End the session if it has timed out. End it earlier if the peer is reported dead and its
         // unacked messages hold up publishers or a drain.
-        if is_silent || is_dead && is_in_the_way {
+        if is_silent || (is_dead && is_blocking) {
             self.end_session(sessions, context, in_flight, slot);
         } else {
             Self::apply_pause(context, slot);
@@ -334,15 +338,22 @@ impl Members {
         // Pause the publishers only if the peer still has a session, so that none waits for a
         // process that has left.
         if peer.is_member() {
-            peer.traffic.pause = (ids.into_iter().map(ClientId).collect(), is_full);
+            let publishers = ids.into_iter().map(ClientId).collect();
+            peer.traffic.pause = Pause {
+                publishers,
+                is_full,
+            };
             Self::apply_pause(context, slot);
         }
     }
 
     fn apply_pause(context: &mut Context, slot: Slot) {
         let peer = context.peers.get_mut(slot);
-        let pause = (!peer.state().is_absent()).then(|| peer.traffic.pause.clone());
-        let (publishers, is_full) = pause.unwrap_or_default();
-        context.hold_publishers(slot, publishers, is_full);
+        let pause = if peer.state().is_absent() {
+            Pause::default()
+        } else {
+            peer.traffic.pause.clone()
+        };
+        context.hold_publishers(slot, pause.publishers, pause.is_full);
     }
 }

@@ -17,9 +17,10 @@ use crate::wire::StreamId;
 use crate::wire::pubsub::Message;
 use crate::wire::values::Page;
 
-/// The smallest and the largest size of the send window for a slow link's backlog. The window
-/// limits the bytes that are sent but not yet acked.
-const WINDOW_BYTES: (usize, usize) = (256 << 10, 64 << 20);
+/// The smallest size of the send window for a slow link's backlog. The window limits the bytes that
+/// are sent but not yet acked.
+const MIN_WINDOW_BYTES: usize = 256 << 10;
+const MAX_WINDOW_BYTES: usize = 64 << 20;
 
 /// The published messages that wait for the link to one peer, in two queues: the main one, and a
 /// backlog that is used when the link is slow.
@@ -45,7 +46,10 @@ pub(crate) struct Outgoing {
 /// The numbers of the newest batches in a link's main queue and in its backlog, at some moment.
 /// They tell later whether all that was queued by then has been sent.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Tail(u64, u64);
+pub(super) struct Tail {
+    main: u64,
+    backlog: u64,
+}
 
 /// What this node must update when a peer acks a message, or when the message is lost with its
 /// session.
@@ -81,15 +85,15 @@ impl OnAck {
 struct Window {
     limit: usize,
     unacked: usize,
-    least_delay: Time,
+    min_delay: Time,
 }
 
 impl Default for Window {
     fn default() -> Self {
         Self {
-            limit: WINDOW_BYTES.0,
+            limit: MIN_WINDOW_BYTES,
             unacked: 0,
-            least_delay: Time::MAX,
+            min_delay: Time::MAX,
         }
     }
 }
@@ -155,12 +159,14 @@ impl Outgoing {
             return self.main.take();
         };
 
-        let next = self.main.first();
-        let is_due = next.is_none_or(|it| it > after && self.is_backlogs_turn);
+        let is_due = match self.main.first() {
+            Some(next) => next > after && self.is_backlogs_turn,
+            None => true,
+        };
         let may_begin = is_due && self.window.unacked < self.window.limit && !self.main.has_begun();
-        let is_backlogs = may_begin || self.backlog.has_begun();
-        self.is_backlogs_turn = !is_backlogs;
-        if !is_backlogs {
+        let takes_backlog = may_begin || self.backlog.has_begun();
+        self.is_backlogs_turn = !takes_backlog;
+        if !takes_backlog {
             return self.main.take();
         }
 
@@ -182,7 +188,7 @@ impl Outgoing {
 
         let window = &mut self.window;
         let delay = now.saturating_sub(sent_at);
-        window.least_delay = window.least_delay.min(delay);
+        window.min_delay = window.min_delay.min(delay);
         invariant("an acked batch of the backlog was in its window", || {
             tally.bytes <= window.unacked
         });
@@ -191,12 +197,12 @@ impl Outgoing {
         // Grow the backlog's send window if the ack came fast, and shrink it if not, so that the
         // backlog uses the link without delaying other messages for long. Over one round trip,
         // these steps double or halve the window.
-        let limit = if delay <= window.least_delay + MAX_BACKLOG_DELAY {
+        let limit = if delay <= window.min_delay + MAX_BACKLOG_DELAY {
             window.limit + tally.bytes
         } else {
             window.limit.saturating_sub(tally.bytes / 2)
         };
-        window.limit = limit.clamp(WINDOW_BYTES.0, WINDOW_BYTES.1);
+        window.limit = limit.clamp(MIN_WINDOW_BYTES, MAX_WINDOW_BYTES);
         self.backlog.first().is_some()
     }
 
@@ -228,18 +234,23 @@ impl Outgoing {
     }
 
     pub(crate) fn may_answer_barrier(&self) -> bool {
-        self.has_sent(Tail(self.before_barrier, u64::MIN))
+        self.has_sent(Tail {
+            main: self.before_barrier,
+            backlog: u64::MIN,
+        })
     }
 
     pub(super) fn tail(&self) -> Tail {
-        Tail(self.main.last(), self.backlog.last())
+        Tail {
+            main: self.main.last(),
+            backlog: self.backlog.last(),
+        }
     }
 
-    /// Whether all batches up to the number `main` in the main queue, and up to `backlog` in the
-    /// slow link's backlog, have left those queues.
-    pub(super) fn has_sent(&self, Tail(main, backlog): Tail) -> bool {
-        let is_past = |queue: &Batches, last| queue.first().is_none_or(|it| it > last);
-        is_past(&self.main, main) && is_past(&self.backlog, backlog)
+    /// Whether all batches up to `tail` have left the main queue and the slow link's backlog.
+    pub(super) fn has_sent(&self, tail: Tail) -> bool {
+        let is_past = |queue: &Batches, last| queue.first().is_none_or(|first| first > last);
+        is_past(&self.main, tail.main) && is_past(&self.backlog, tail.backlog)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

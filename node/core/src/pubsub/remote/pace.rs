@@ -9,11 +9,11 @@ use crate::wire::pubsub::{Message, Pace, Policy};
 /// What this node and a peer have told each other to handle slow links: their load, and the limits
 /// and drop policies of their subscribers' queues.
 ///
-/// Invariant: the first report to the peer after [`Told::repeat`] includes the policies.
+/// Invariant: the first report to the peer after [`PaceReports::repeat`] includes the policies.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct PaceReports {
     /// The peer's last report of its load, if it has sent any.
-    theirs: Option<Pace>,
+    remote: Option<Pace>,
     policies: Vec<Rc<Policy>>,
     /// The last report of this node's load that was sent to the peer.
     sent: Option<Pace>,
@@ -21,7 +21,7 @@ pub(crate) struct Told {
     has_policies: bool,
 }
 
-impl Told {
+impl PaceReports {
     /// Makes the next tick send the peer this node's load and its policies for subscriber queues
     /// again, even if they have not changed.
     pub(crate) fn repeat(&mut self) {
@@ -30,7 +30,7 @@ impl Told {
     }
 
     pub(crate) fn handle(&mut self, pace: Pace, policies: Option<Vec<Policy>>) {
-        self.theirs = Some(pace);
+        self.remote = Some(pace);
         if let Some(policies) = policies {
             self.policies = policies.into_iter().map(Rc::new).collect();
         }
@@ -46,20 +46,21 @@ impl Told {
             .max_by_key(|(_, it)| it.prefix.len())
     }
 
-    pub(crate) fn theirs(&self) -> Option<&Pace> {
-        self.theirs.as_ref()
+    pub(crate) fn remote(&self) -> Option<&Pace> {
+        self.remote.as_ref()
     }
 
     /// Whether the peer has reported that one of its links, to any node, is slow.
     pub(crate) fn has_slow_link(&self) -> bool {
-        self.theirs().is_some_and(|it| it.has_slow_link)
+        self.remote().is_some_and(|it| it.has_slow_link)
     }
 
     /// Schedules a report of this node's load, `pace`, if it differs from the last one sent to the
     /// peer. Returns whether a report is now due.
     pub(super) fn schedule(&mut self, pace: Pace) -> bool {
-        self.due = Some(pace).filter(|it| Some(it) != self.sent.as_ref());
-        self.due.is_some()
+        let has_changed = self.sent.as_ref() != Some(&pace);
+        self.due = has_changed.then_some(pace);
+        has_changed
     }
 
     /// Takes the scheduled report of this node's load. Adds this node's policies for subscriber

@@ -196,7 +196,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     // Exempt the messages of PUB sockets from their publishers' budgets if their topic's owner has
     // a slow link. The sockets would be paused otherwise, because that owner reports a message as
     // done only when the slow link has carried or dropped it.
-    let has_slow_link = |it: &&Remote| it.traffic.told.has_slow_link();
+    let has_slow_link = |it: &&Remote| it.traffic.reports.has_slow_link();
     let owners: BTreeSet<Instance> = peers
         .members()
         .filter(has_slow_link)
@@ -205,16 +205,16 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         .collect();
     if !owners.is_empty() {
         let lossy = Rc::clone(&own.lossy);
-        let is_meant =
+        let applies_to =
             |owner, client: ClientId| owners.contains(&owner) && lossy.contains(&client.0);
-        in_flight.exempt(context, now.saturating_sub(TICK / 2), is_meant);
+        in_flight.exempt(context, now.saturating_sub(TICK / 2), applies_to);
     }
 
     for peer in context.peers.iter_mut() {
         let instance = peer.instance();
-        let told = &mut peer.traffic.told;
-        if let Some(pace) = context.slow_links.pace(told.has_slow_link())
-            && told.schedule(pace)
+        let reports = &mut peer.traffic.reports;
+        if let Some(pace) = context.slow_links.pace(reports.has_slow_link())
+            && reports.schedule(pace)
             && peer.is_member()
         {
             context.outputs.push_back(Output::Link(instance));
@@ -227,9 +227,9 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
         return Speed::Fast;
     };
 
-    let is_there = peer.state().is_up() && peer.state().standing() == Standing::Alive;
-    let is_idle = peer.traffic.told.theirs().is_some_and(|it| !it.is_busy);
-    if !is_there || !is_idle || context.mesh.is_cut_off_from(peer.instance()) {
+    let is_alive = peer.state().is_up() && peer.state().standing() == Standing::Alive;
+    let is_idle = peer.traffic.reports.remote().is_some_and(|it| !it.is_busy);
+    if !is_alive || !is_idle || context.mesh.is_cut_off_from(peer.instance()) {
         return Speed::Fast;
     }
 
@@ -266,7 +266,7 @@ pub(crate) fn policies_of(context: &Context, topic: &[u8]) -> u64 {
         .peers
         .iter()
         .filter(|peer| peer.traffic.is_slow())
-        .filter_map(|peer| peer.traffic.told.policy_of(topic))
+        .filter_map(|peer| peer.traffic.reports.policy_of(topic))
         .fold(0, |all, (number, _)| {
             crate::mesh::mix(all ^ number as u64) | 1 << 63
         })
@@ -287,10 +287,11 @@ pub(crate) fn must_not_wait(
         Some(&context.slow_links.lossy)
     } else {
         let peer = peers.by_instance(origin);
-        peer.and_then(|it| it.traffic.told.theirs())
+        peer.and_then(|it| it.traffic.reports.remote())
             .map(|it| &it.lossy)
     };
-    if !lossy.is_some_and(|it| it.contains(&publisher.1)) {
+    let is_lossy = lossy.is_some_and(|clients| clients.contains(&header.connection()));
+    if !is_lossy {
         return false;
     }
 
@@ -388,11 +389,12 @@ fn common_policy(peer: &Remote, chunk: &Bytes, ranges: &[Range<usize>]) -> Optio
     let mut is_common = true;
     for range in ranges {
         let read = for_each_message(chunk, range.clone(), zmesh_zmtp::frames::WIDEST, |span| {
-            let policy = peer.traffic.told.policy_of(subject(span.topic(chunk)));
-            let number = |it: Option<(usize, _)>| it.map(|it| it.0);
+            let policy = peer.traffic.reports.policy_of(subject(span.topic(chunk)));
+            let number = |found: Option<(usize, _)>| found.map(|(number, _)| number);
             is_common &= number(*first.get_or_insert(policy)) == number(policy);
         });
         assert!(read.is_ok(), "messages are matched before");
     }
-    first?.filter(|_| is_common).map(|it| Rc::clone(it.1))
+    let (_, policy) = first??;
+    is_common.then(|| Rc::clone(policy))
 }

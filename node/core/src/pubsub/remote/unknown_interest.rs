@@ -14,7 +14,7 @@ use crate::stats::Amount;
 /// The most entries in the history of how much this node's clients had published by each time. At
 /// the limit, every second entry is dropped. That can only overstate how many messages a peer has
 /// missed since a given time.
-const MOST_SAMPLES: usize = 1024;
+const MAX_SAMPLES: usize = 1024;
 
 /// Tracks when this node and its peers lacked each other's subscriptions, to count the messages
 /// that subscribers may have missed meanwhile.
@@ -32,16 +32,27 @@ pub(crate) struct UnknownInterest {
     /// For each known process: since when it has lacked subscriptions that this node has already
     /// confirmed to its clients, and the version of the subscriptions that it must ack to have them
     /// all.
-    unaware: BTreeMap<Instance, Lack>,
+    unaware: BTreeMap<Instance, Option<Lag>>,
     /// Since when this node has had subscribers that expect all messages, and the version of the
     /// newest such subscription. A process that this node first hears of later, as after a network
     /// partition, has lacked the subscriptions since then.
-    unknown: Lack,
+    unknown: Option<Lag>,
 }
 
-/// Since when a peer has lacked subscriptions that this node has confirmed to its clients, and the
-/// version of this node's subscriptions that includes them all. `None` if it lacks none.
-type Lack = Option<(Time, u64)>;
+/// Describes the subscriptions that this node has confirmed to its clients, and that a peer lacks.
+#[derive(Clone, Copy, Debug)]
+struct Lag {
+    /// Since when the peer has lacked any of these subscriptions.
+    since: Time,
+    /// The version of this node's subscriptions that includes them all.
+    version: u64,
+}
+
+/// Raises the version that a peer lacks. If the peer lacked nothing before, its lag begins `now`.
+fn extend_lag(lag: &mut Option<Lag>, version: u64, now: Time) {
+    let since = lag.map_or(now, |it| it.since);
+    *lag = Some(Lag { since, version });
+}
 
 /// The count and bytes of all messages that this node's clients have published.
 pub(super) fn published(stats: &Stats) -> Amount {
@@ -53,7 +64,7 @@ pub(super) fn published(stats: &Stats) -> Amount {
 
 impl UnknownInterest {
     pub(crate) fn handle_tick(&mut self, stats: &Stats, now: Time) {
-        if self.samples.len() >= MOST_SAMPLES {
+        if self.samples.len() >= MAX_SAMPLES {
             self.samples = self.samples.iter().copied().skip(1).step_by(2).collect();
         }
         if self.published_by(Time::MAX) != published(stats) {
@@ -96,10 +107,10 @@ impl UnknownInterest {
     /// effect. Records which processes have not acked that version, because the clients may miss
     /// their messages.
     pub(crate) fn note_ready(&mut self, peers: &Remotes, version: u64, now: Time) {
-        for (node, lack) in &mut self.unaware {
+        for (node, lag) in &mut self.unaware {
             let peer = peers.by_instance(*node);
             if peer.and_then(|it| it.traffic.answers.acked()) < Some(version) {
-                lack.get_or_insert((now, version)).1 = version;
+                extend_lag(lag, version, now);
             }
         }
     }
@@ -108,14 +119,14 @@ impl UnknownInterest {
     /// on. Nodes that this node only meets later will count their messages since then as missed.
     /// `version` is the current version of this node's subscriptions.
     pub(crate) fn note_subscriber(&mut self, version: u64, now: Time) {
-        self.unknown.get_or_insert((now, version)).1 = version;
+        extend_lag(&mut self.unknown, version, now);
     }
 
     /// If `peer` had lacked subscriptions that this node had confirmed to its clients, and has them
     /// all now, returns since when it had lacked them. `acked` is the version of this node's
     /// subscriptions that the peer has acked.
     pub(crate) fn aware_again(&self, peer: Instance, acked: Option<u64>) -> Option<Time> {
-        let (since, version) = (*self.unaware.get(&peer)?)?;
+        let Lag { since, version } = (*self.unaware.get(&peer)?)?;
         (acked >= Some(version)).then_some(since)
     }
 

@@ -30,14 +30,14 @@ impl Router {
         version: &mut u64,
     ) -> Option<Vec<Vec<u8>>> {
         let nodes = &self.context.nodes;
-        (std::mem::replace(version, nodes.changes()) != *version).then(|| {
-            let start = prefix(start);
-            nodes
-                .beginning_with(&start)
-                .into_iter()
-                .map(|mut it| it.split_off(start.len()))
-                .collect()
-        })
+        if *version == nodes.changes() {
+            return None;
+        }
+        *version = nodes.changes();
+
+        let start = prefix(start);
+        let announced = nodes.beginning_with(&start).into_iter();
+        Some(announced.map(|mut it| it.split_off(start.len())).collect())
     }
 
     pub(crate) fn retract(&mut self, text: &str) {
@@ -62,14 +62,11 @@ impl Router {
     /// The other nodes that have announced this text. Some may be dead.
     pub(crate) fn announcers_of(&self, text: &str) -> impl Iterator<Item = Instance> {
         let prefix = prefix(text);
-        self.context.peers.iter().filter_map(move |remote| {
-            remote
-                .traffic
-                .interest
-                .prefixes()
-                .contains(&prefix[..])
-                .then_some(remote.instance())
-        })
+        self.context
+            .peers
+            .iter()
+            .filter(move |peer| peer.traffic.interest.prefixes().contains(&prefix[..]))
+            .map(|peer| peer.instance())
     }
 
     /// The texts that this node or its peers announce and that begin with `start`. Returns each
@@ -92,8 +89,8 @@ impl Router {
             .peers
             .iter()
             .flat_map(|peer| {
-                let those = peer.traffic.interest.beginning_with(start);
-                those.filter_map(move |it| Some((peer.instance(), rest_after(start, it)?)))
+                let announced = peer.traffic.interest.beginning_with(start);
+                announced.filter_map(move |it| Some((peer.instance(), rest_after(start, it)?)))
             })
             .collect()
     }

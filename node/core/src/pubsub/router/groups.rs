@@ -102,7 +102,7 @@ impl Router {
     pub(crate) fn note_lost_groups(&mut self, remembered: &[Bytes], topics: &Prefixes, now: Time) {
         let all: BTreeSet<_> = remembered.iter().map(|it| &it[..]).collect();
         let lost = all.iter().filter(|name| {
-            parts(name).is_some_and(|it| topics.overlaps(it.1))
+            parts(name).is_some_and(|(_, prefix)| topics.overlaps(prefix))
                 && name.len() <= MAX_PREFIX_BYTES
                 && self.context.nodes.ids_of(name).is_empty()
                 && !all.contains(&no_credit_mark(name)[..])

@@ -103,10 +103,11 @@ impl Router {
         let now = self.context.now;
         let next = next.or_else(|| state.traffic.outgoing.take(now));
         let (message, on_ack) = next.or_else(|| {
-            let asks = self.context.clients.is_withdrawn();
-            let version = asks
-                .then(|| self.subscriptions.interest().version())
-                .or(self.context.flush)?;
+            let version = if self.context.clients.is_withdrawn() {
+                self.subscriptions.interest().version()
+            } else {
+                self.context.flush?
+            };
             Some((state.traffic.flush.take_request(version)?, OnAck::Other))
         })?;
 
@@ -236,7 +237,12 @@ impl Router {
         match message {
             Message::Publish(batch, stamps) => {
                 let now = context.now;
-                return self.handle_given_batch(sessions, batch.with_origin(from), stamps.0, now);
+                return self.handle_forwarded_batch(
+                    sessions,
+                    batch.with_origin(from),
+                    stamps.0,
+                    now,
+                );
             }
             Message::Deliver(batch, stamps) => {
                 return self.receiver.handle_batch(context, &batch, &stamps);
@@ -244,7 +250,7 @@ impl Router {
             Message::Page(page) => return self.receiver.handle_page(context, from, &page),
             Message::Gap(gap) => Receiver::handle_gap(context, &gap),
             Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
-            Message::Restored(it) => context.refresh.handle_restored(&it),
+            Message::Restored(restored) => context.refresh.handle_restored(&restored),
             Message::Done { records } => {
                 for record in records.iter() {
                     in_flight.prefetch(record.stream);
@@ -265,7 +271,7 @@ impl Router {
             } => Members::handle_pause(context, slot, publishers, is_full),
             Message::Pace { pace, policies } => {
                 let peer = context.peers.get_mut(slot);
-                peer.traffic.told.handle(pace, policies);
+                peer.traffic.reports.handle(pace, policies);
             }
             Message::Clients(states) => self.named.handle_message(context, from, states),
             other => {
@@ -286,16 +292,16 @@ impl Router {
         // Tell the peer again which of its publishers must wait for full subscriber queues here.
         // The peer has resumed those publishers when its previous session ended.
         peer.traffic.due.queue_pause();
-        peer.traffic.told.repeat();
+        peer.traffic.reports.repeat();
         peer.traffic.flush.repeat();
         peer.traffic.questions.repeat();
         self.context.outputs.push_back(Output::Link(from));
-        self.origin.in_flight.give_again(from);
+        self.origin.in_flight.resend_to(from);
     }
 
     /// Handles a batch that an origin has sent here because this node owns its topics. After a
     /// pause, the batch is held back until this node has learned the current subscriptions.
-    fn handle_given_batch(
+    fn handle_forwarded_batch(
         &mut self,
         sessions: &mut Sessions,
         batch: Batch,
@@ -306,7 +312,7 @@ impl Router {
             self.handle_timeout(sessions, now);
         }
         if self.members.joining.is_paused() {
-            self.origin.hold(Waiting::Given(batch, stamps));
+            self.origin.hold(Waiting::Forwarded(batch, stamps));
             return Ok(());
         }
         let context = &mut self.context;

@@ -40,19 +40,21 @@ impl Router {
             .members()
             .map(|it| Output::Link(it.instance()));
         context.outputs.extend(links);
-        *context
-            .flush
-            .insert(context.flush.map_or(FIRST_FLUSH, |it| it + 1))
+        let id = context.flush.map_or(FIRST_FLUSH, |last| last + 1);
+        context.flush = Some(id);
+        id
     }
 
     /// The progress of the flush with this id, which [`Router::request_flush`] has returned.
     pub(crate) fn flush_progress(&self, flush: u64) -> FlushProgress {
         let mut peers = self.context.peers.awaited();
         let has_passed = peers.all(|it| it.traffic.flush.has_passed(flush));
-        match has_passed {
-            _ if self.context.clients.is_withdrawn() => FlushProgress::Withdrawn,
-            true => FlushProgress::Passed,
-            false => FlushProgress::Waiting,
+        if self.context.clients.is_withdrawn() {
+            FlushProgress::Withdrawn
+        } else if has_passed {
+            FlushProgress::Passed
+        } else {
+            FlushProgress::Waiting
         }
     }
 
@@ -69,7 +71,7 @@ impl Router {
         for segment in context.gates.open(client, passed, now)? {
             let first = message_at(&segment.bytes, 0, WIDEST).ok()?;
             let set = context.clients.matcher.find(first.topic(&segment.bytes));
-            let lane = context.clients.matcher.wanted_by(set).1;
+            let (_, lane) = context.clients.matcher.wanted_by(set);
             // Queue the segment, and ignore the list of full queues that `push` returns. The client
             // belongs to an uplink, and publishers never wait for an uplink's queue.
             push(context, &[client.0], lane, None, segment);

@@ -119,13 +119,16 @@ impl Router {
     /// publishers.
     pub fn may_read_dealer(&mut self, client: ClientId) -> bool {
         // Keep reading while a flush is under way. A value that waited in its socket would get too
-        // late a stamp, and could replace a later value. The writes of edges bring their own.
+        // late a stamp, and could replace a later value. Writes from edges already have a stamp.
         let joining = &self.members.joining;
         let reads_ahead =
             !joining.is_paused() && !client.is_internal() && self.origin.backlog.has_room();
         let is_held = joining.holds(client) && !reads_ahead;
 
-        !is_held && self.context.publishers.may_read_dealer(client) || self.may_read(client)
+        if !is_held && self.context.publishers.may_read_dealer(client) {
+            return true;
+        }
+        self.may_read(client)
     }
 
     /// Publishes the messages that were held back because this node may have missed subscriptions
@@ -133,7 +136,8 @@ impl Router {
     /// peers' answers that bring it up to date.
     pub(super) fn resume(&mut self) {
         if self.members.joining.take_resumed() {
-            self.release(self.origin.backlog.len(), true);
+            let was_paused = true;
+            self.release(self.origin.backlog.len(), was_paused);
         }
 
         while let Some(flush) = self.members.joining.flush()
@@ -145,7 +149,8 @@ impl Router {
             } else {
                 self.origin.backlog.len()
             };
-            self.release(count, false);
+            let was_paused = false;
+            self.release(count, was_paused);
         }
     }
 

@@ -95,10 +95,10 @@ impl Router {
     pub fn is_either_busy(&self, peer: Instance) -> bool {
         let own = &self.context.slow_links;
         let peers = &self.context.peers;
-        let theirs = peers
+        let remote = peers
             .by_instance(peer)
-            .and_then(|it| it.traffic.told.theirs());
-        own.is_busy() || theirs.is_some_and(|it| it.is_busy)
+            .and_then(|it| it.traffic.reports.remote());
+        own.is_busy() || remote.is_some_and(|it| it.is_busy)
     }
 
     /// The approximate memory, in bytes, of the published messages that are in flight to other
@@ -214,7 +214,7 @@ impl Router {
         let interest = self.subscriptions.interest();
         let prefixes = interest
             .prefixes()
-            .filter(|it| !it.0.starts_with(ANNOUNCED));
+            .filter(|(prefix, _)| !prefix.starts_with(ANNOUNCED));
         prefixes.map(|(prefix, connections)| (prefix, connections, interest.is_ready(prefix)))
     }
 

@@ -31,7 +31,10 @@ impl Router {
             .interest()
             .prefixes()
             .map(|(it, clients)| (it, clients == 1));
-        own.chain(self.subscriptions_of_peers().map(|it| (it.1, false)))
+        own.chain(
+            self.subscriptions_of_peers()
+                .map(|(_, prefix)| (prefix, false)),
+        )
     }
 
     /// The prefixes that other nodes subscribe to, each with the subscribing node.
@@ -48,8 +51,8 @@ impl Router {
         self.context
             .clients
             .iter()
-            .filter(|it| !it.0.is_internal())
-            .flat_map(|it| it.1.subscribed().prefixes())
+            .filter(|(id, _)| !id.is_internal())
+            .flat_map(|(_, client)| client.subscribed().prefixes())
             .map(Vec::as_slice)
             .filter(|it| !is_reserved(it))
     }
@@ -62,8 +65,8 @@ impl Router {
         self.context
             .clients
             .iter()
-            .filter(|it| !it.0.is_internal())
-            .map(|it| it.1.subscribed().prefixes())
+            .filter(|(id, _)| !id.is_internal())
+            .map(|(_, client)| client.subscribed().prefixes())
             .filter(|it| !it.contains(CASUAL_TOPIC))
             .flatten()
             .map(Vec::as_slice)
@@ -74,7 +77,8 @@ impl Router {
     /// subscribers currently have.
     pub(crate) fn stamp_of(&self, name: &[u8], message: &[u8]) -> Option<Stamp> {
         let latest = &self.context.refresh.latest;
-        Some(latest.stamp_of(name).time).filter(|it| *it > Stamp::ZERO && latest.is_known(message))
+        let stamp = latest.stamp_of(name).time;
+        (stamp > Stamp::ZERO && latest.is_known(message)).then_some(stamp)
     }
 
     /// Whether a client subscribes to exactly this prefix.

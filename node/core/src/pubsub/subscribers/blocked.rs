@@ -50,7 +50,8 @@ impl Blocked {
             }
         }
         if is_new {
-            self.send_pause(context, publisher.0);
+            let (origin, _) = publisher;
+            self.send_pause(context, origin);
         }
         self.check_budget(context);
     }
@@ -76,7 +77,8 @@ impl Blocked {
             *count -= 1;
             if *count == 0 {
                 self.waiting.remove(&publisher);
-                origins.insert(publisher.0);
+                let (origin, _) = publisher;
+                origins.insert(origin);
             }
         }
 
@@ -108,9 +110,9 @@ impl Blocked {
     /// Forgets the paused publishers of a node that has gone.
     pub(crate) fn forget_node(&mut self, origin: Instance) {
         for publishers in self.lanes.values_mut() {
-            publishers.retain(|(at, _)| *at != origin);
+            publishers.retain(|(node, _)| *node != origin);
         }
-        self.waiting.retain(|(at, _), _| *at != origin);
+        self.waiting.retain(|(node, _), _| *node != origin);
     }
 
     /// The lanes of subscribers' queues that have filled up, and for which publishers are paused.
@@ -151,10 +153,13 @@ impl Blocked {
             .map(|lane| context.clients.excess_of(lane))
             .sum();
         let is_full = excess / MOST_LEFT_BEHIND >= context.limits.node_budget;
-        if std::mem::replace(&mut self.is_full, is_full) != is_full {
+        if self.is_full != is_full {
+            self.is_full = is_full;
             let members = context.peers.members().map(|peer| peer.instance());
-            let all: Vec<Instance> = members.chain([context.me]).collect();
-            all.into_iter().for_each(|it| self.send_pause(context, it));
+            let origins: Vec<Instance> = members.chain([context.me]).collect();
+            for origin in origins {
+                self.send_pause(context, origin);
+            }
         }
     }
 

@@ -70,7 +70,8 @@ pub(crate) fn note_drop(context: &mut Context, segment: &Segment, lane: LaneId) 
 /// subscriber has left meanwhile. The edge considers the message delivered, so the loss would
 /// otherwise be counted nowhere.
 pub(super) fn count_if_unwanted(context: &mut Context, set: SetId, message: &Segment) {
-    if context.clients.matcher.wanted_by(set).0.is_empty() {
+    let (subscribers, _) = context.clients.matcher.wanted_by(set);
+    if subscribers.is_empty() {
         let stats = &mut context.stats;
         let bytes = message.bytes.len();
         stats.matched_messages += 1;

@@ -49,7 +49,7 @@ pub(crate) struct Client {
 
 /// What the caller must do after it has put messages into a subscriber's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum QueueAction {
     Nothing,
     /// The subscriber's queue was empty before, so the driver must be told that there is something
     /// to write.
@@ -161,11 +161,11 @@ impl Client {
 
     /// Removes a subscription. Returns `false` if the client did not have it.
     pub(super) fn unsubscribe(&mut self, prefix: &[u8]) -> bool {
-        let had_it = self.subscribed.remove(prefix);
-        if had_it && let Some(progress) = &mut self.progress {
+        let was_subscribed = self.subscribed.remove(prefix);
+        if was_subscribed && let Some(progress) = &mut self.progress {
             progress.forget_read(prefix);
         }
-        had_it
+        was_subscribed
     }
 
     pub(super) fn withdraw(&mut self) -> impl Iterator<Item = Vec<u8>> {
@@ -184,20 +184,20 @@ impl Client {
         config: QueueConfig,
         stats: &mut Stats,
         now: Time,
-    ) -> (Asked, Option<u64>) {
+    ) -> (QueueAction, Option<u64>) {
         let (messages, bytes) = held.size();
         stats.matched_messages += messages;
         stats.matched_bytes += bytes as u64;
         if self.closing {
             stats.drop(DropReason::SubscriberGone, messages, bytes);
-            return (Asked::Nothing, None);
+            return (QueueAction::Nothing, None);
         }
         if let Some(progress) = &mut self.progress
             && !progress.admit(record, messages)
         {
             self.has_skipped_value |= held.values_partition().is_some();
             stats.deliver_elsewhere(messages, bytes);
-            return (Asked::Nothing, None);
+            return (QueueAction::Nothing, None);
         }
 
         let queue = &mut self.queue;
@@ -213,28 +213,28 @@ impl Client {
             progress.compact(queue.len(), |at| queue.holds(at));
         }
 
-        let asked = if was_empty && !queue.is_empty() {
+        let action = if was_empty && !queue.is_empty() {
             if self.writing.is_none() {
                 self.read_at = now;
             }
-            Asked::Wake
+            QueueAction::Wake
         } else {
-            Asked::Nothing
+            QueueAction::Nothing
         };
         match pushed {
             Pushed::Queued { dropped } => {
                 stats.drop(DropReason::QueueOldest, dropped.messages, dropped.bytes);
-                (asked, (dropped.messages > 0).then_some(dropped.messages))
+                (action, (dropped.messages > 0).then_some(dropped.messages))
             }
-            Pushed::Blocked => (Asked::Hold, Some(0)),
+            Pushed::Blocked => (QueueAction::Hold, Some(0)),
             Pushed::Refused => {
                 stats.drop(DropReason::QueueFull, messages, bytes);
-                (asked, Some(messages))
+                (action, Some(messages))
             }
             Pushed::Disconnect => {
                 self.closing = true;
                 stats.drop(DropReason::SubscriberGone, messages, bytes);
-                (Asked::Close, Some(0))
+                (QueueAction::Close, Some(0))
             }
         }
     }
@@ -258,7 +258,7 @@ impl Client {
                 // Skip the report of these dropped messages, because the client has unsubscribed
                 // from `$zmesh.dropped` since it was queued.
                 Some(Popped {
-                    what: Waiting::Gap(messages),
+                    content: Waiting::Gap(messages),
                     ..
                 }) if !self.subscribed.wants_dropped() => self.reported += messages,
                 popped => break popped,
@@ -266,14 +266,14 @@ impl Client {
         };
 
         let Popped {
-            what,
+            content,
             at,
             lane,
             freed,
         } = popped?;
 
         let mut values_in = None;
-        let segment = match what {
+        let segment = match content {
             Waiting::Messages(held) => {
                 values_in = held.values_partition();
                 self.queue.missed.note_written(&held);
@@ -293,7 +293,9 @@ impl Client {
             Some(progress) => progress.send(at, self.segments, segment, now),
             None => segment,
         };
-        if let Some((progress, partition)) = self.progress.as_mut().zip(values_in) {
+        if let Some(progress) = &mut self.progress
+            && let Some(partition) = values_in
+        {
             progress.note_written(partition);
         }
         stats.elsewhere_messages += messages - u64::from(segment.messages);
@@ -321,19 +323,19 @@ impl Client {
         lane: LaneId,
         config: QueueConfig,
         now: Time,
-    ) -> Asked {
+    ) -> QueueAction {
         if self.closing {
-            return Asked::Nothing;
+            return QueueAction::Nothing;
         }
         // Apply the policy `disconnect`, unless this is a named client to which another node
         // delivers. Such a client has lost nothing, because it gets the messages from that node.
         if config.policy == QueuePolicy::Disconnect && !self.stands_by() {
             self.closing = true;
-            return Asked::Close;
+            return QueueAction::Close;
         }
         let reports_drops = self.subscribed.wants_dropped();
         self.queue.note_gap(count, lane, config, reports_drops, now);
-        Asked::Wake
+        QueueAction::Wake
     }
 
     /// Drops the older half of the messages in one lane of the client's queue. Returns how many

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use foldhash::fast::FixedState;
 
-use super::client::{Asked, Client, Taken};
+use super::client::{Client, QueueAction, Taken};
 use super::held::{Held, Memory};
 use super::lane::{Lane, LaneId};
 use super::matcher::{LAST_CLIENT, Matcher};
@@ -129,15 +129,15 @@ impl Clients {
     /// node.
     pub(crate) fn withdraw(&mut self) -> Vec<(ClientId, Vec<u8>)> {
         self.withdrawn = true;
-        let mut held = Vec::new();
+        let mut removed = Vec::new();
         for (id, client) in &mut self.clients {
-            held.extend(client.withdraw().map(|prefix| (*id, prefix)));
+            removed.extend(client.withdraw().map(|prefix| (*id, prefix)));
         }
-        held.sort_unstable();
-        for (id, prefix) in &held {
+        removed.sort_unstable();
+        for (id, prefix) in &removed {
             self.matcher.remove(prefix, *id);
         }
-        held
+        removed
     }
 
     /// Keeps matching a prefix for a client after this stopping node has removed the subscription.
@@ -189,11 +189,11 @@ impl Clients {
 
     /// Removes a subscription. Returns whether the client had it.
     pub(crate) fn unsubscribe(&mut self, id: ClientId, prefix: &[u8]) -> bool {
-        let had_it = self.get_mut(id).is_some_and(|it| it.unsubscribe(prefix));
-        if had_it {
+        let was_subscribed = self.get_mut(id).is_some_and(|it| it.unsubscribe(prefix));
+        if was_subscribed {
             self.matcher.remove(prefix, id);
         }
-        had_it
+        was_subscribed
     }
 
     /// Sets the origin, stream and sequence number of the messages that are pushed next, in order
@@ -218,16 +218,18 @@ impl Clients {
         lane: LaneId,
         stats: &mut Stats,
         now: Time,
-    ) -> Asked {
+    ) -> QueueAction {
         let Some(client) = self.clients.get_mut(&id) else {
-            return Asked::Nothing;
+            return QueueAction::Nothing;
         };
         let config = self.matcher.rules().config(lane).of(id);
-        let (asked, lost) = client.push(held, self.record, lane, config, stats, now);
-        if lost.is_some_and(|it| self.slow.note_full(id, lane, client.queue(), it, now)) {
+        let (action, lost) = client.push(held, self.record, lane, config, stats, now);
+        if let Some(lost) = lost
+            && self.slow.note_full(id, lane, client.queue(), lost, now)
+        {
             stats.became_slow[config.policy as usize] += 1;
         }
-        asked
+        action
     }
 
     /// Takes the next messages out of a client's queue.
@@ -424,7 +426,8 @@ impl Clients {
     /// message. That message is not queued, because it is a duplicate or an outdated last value.
     pub(crate) fn skip(&mut self, set: SetId) {
         if self.has_named(set) {
-            let ids = self.matcher.wanted_by(set).0.to_vec();
+            let (ids, _) = self.matcher.wanted_by(set);
+            let ids = ids.to_vec();
             for id in ids.into_iter().map(ClientId) {
                 let record = self.record;
                 if let Some(progress) = self.progress_mut(id) {

@@ -16,6 +16,10 @@ use crate::wire::keys;
 /// The memory of one key.
 const KEY_BYTES: usize = 75;
 
+/// The classes of publishers, as indexes into `Delivered::order`.
+const UNRESTRICTED: usize = 0;
+const RESTRICTED: usize = 1;
+
 /// The idempotency keys of the acked messages that this node has recently delivered to its
 /// subscribers.
 #[derive(Debug, Default)]
@@ -33,7 +37,7 @@ impl Delivered {
     }
 
     pub(crate) fn expire(&mut self, now: Time) {
-        for class in 0..2 {
+        for class in [UNRESTRICTED, RESTRICTED] {
             while self.forget_oldest(class, now) {}
         }
     }
@@ -43,19 +47,27 @@ impl Delivered {
     pub(crate) fn is_new(&mut self, key: u128, now: Time) -> bool {
         self.expire(now);
         if self.keys.len() >= MOST_KEYS {
-            self.forget_oldest(usize::from(self.order[1].len() > MOST_KEYS / 2), Time::MAX);
+            let class = if self.order[RESTRICTED].len() > MOST_KEYS / 2 {
+                RESTRICTED
+            } else {
+                UNRESTRICTED
+            };
+            self.forget_oldest(class, Time::MAX);
         }
         let new = self.keys.insert(key);
         if new {
-            let is_restricted = keys::is_restricted(key);
-            self.order[usize::from(is_restricted)].push(now + KEY_LIFETIME, key);
+            let class = if keys::is_restricted(key) {
+                RESTRICTED
+            } else {
+                UNRESTRICTED
+            };
+            self.order[class].push(now + KEY_LIFETIME, key);
         }
         new
     }
 
     /// Forgets the oldest idempotency key of a `class` if it expires by `until`. Returns whether a
-    /// key was forgotten. `class` is 0 for the keys of unrestricted publishers, and 1 for those of
-    /// restricted ones.
+    /// key was forgotten.
     fn forget_oldest(&mut self, class: usize, until: Time) -> bool {
         let Some((_, oldest)) = self.order[class].pop(until) else {
             return false;

@@ -48,8 +48,16 @@ pub(crate) struct Gates {
 
 #[derive(Debug)]
 enum Gate {
-    Holding(Vec<(Passed, Segment)>, usize),
-    Open(BTreeMap<Source, MessageSeq>, Time),
+    /// The client is moving here, and its messages are held back.
+    Holding {
+        segments: Vec<(Passed, Segment)>,
+        bytes: usize,
+    },
+    /// The client has moved here. The gate skips what the former node has delivered.
+    Open {
+        passed: BTreeMap<Source, MessageSeq>,
+        until: Time,
+    },
     Shut,
 }
 
@@ -96,7 +104,7 @@ impl Gates {
         };
         self.current = (source, header.last());
         if let Some(passed) = self.passed.as_mut().filter(|it| it.len() <= MAX_SOURCES) {
-            let last = passed.entry(self.current.0).or_default();
+            let last = passed.entry(source).or_default();
             *last = header.last().max(*last);
         }
     }
@@ -108,13 +116,16 @@ impl Gates {
         let bytes = SEGMENT_BYTES + segment.bytes.len();
         match self.all.get_mut(&client) {
             None => return true,
-            Some(Gate::Open(passed, _)) => return is_new(passed, self.current),
-            Some(Gate::Holding(segments, held)) if *held < MAX_HELD && self.held < budget => {
+            Some(Gate::Open { passed, .. }) => return is_new(passed, self.current),
+            Some(Gate::Holding {
+                segments,
+                bytes: held,
+            }) if *held < MAX_HELD && self.held < budget => {
                 segments.push((self.current, segment.clone()));
                 *held += bytes;
                 self.held += bytes;
             }
-            Some(Gate::Holding(..)) => self.set(client, Some(Gate::Shut)),
+            Some(Gate::Holding { .. }) => self.set(client, Some(Gate::Shut)),
             Some(Gate::Shut) => {}
         }
         false
@@ -123,7 +134,11 @@ impl Gates {
     /// Holds back the published messages for a client that is moving here from another node, until
     /// [`Self::open`] is called. Last values are not held back.
     pub(crate) fn hold(&mut self, client: ClientId) {
-        self.set(client.0, Some(Gate::Holding(Vec::new(), 0)));
+        let gate = Gate::Holding {
+            segments: Vec::new(),
+            bytes: 0,
+        };
+        self.set(client.0, Some(gate));
     }
 
     /// Stops queuing messages for a client that moves to another node. Returns the sequence number
@@ -132,7 +147,12 @@ impl Gates {
     pub(crate) fn shut(&mut self, client: ClientId) -> Option<Vec<Passed>> {
         self.set(client.0, Some(Gate::Shut));
         let passed = self.passed.as_ref().filter(|it| it.len() <= MAX_SOURCES)?;
-        Some(passed.iter().map(|it| (*it.0, *it.1)).collect())
+        Some(
+            passed
+                .iter()
+                .map(|(source, last)| (*source, *last))
+                .collect(),
+        )
     }
 
     /// Stops holding messages back for a client that has moved here from another node. `passed` has
@@ -144,16 +164,17 @@ impl Gates {
         passed: Vec<Passed>,
         now: Time,
     ) -> Option<Vec<Segment>> {
-        let Some(Gate::Holding(segments, _)) = self.all.get_mut(&client.0) else {
+        let Some(Gate::Holding { segments, .. }) = self.all.get_mut(&client.0) else {
             return None;
         };
         let passed = BTreeMap::from_iter(passed);
         let new = segments
             .drain(..)
-            .filter(|it| is_new(&passed, it.0))
-            .map(|it| it.1)
+            .filter(|(record, _)| is_new(&passed, *record))
+            .map(|(_, segment)| segment)
             .collect();
-        self.set(client.0, Some(Gate::Open(passed, now + GATE_SKIPS_FOR)));
+        let until = now + GATE_SKIPS_FOR;
+        self.set(client.0, Some(Gate::Open { passed, until }));
         Some(new)
     }
 
@@ -162,15 +183,19 @@ impl Gates {
     }
 
     pub(super) fn expire(&mut self, now: Time) {
-        self.all
-            .retain(|_, it| !matches!(it, Gate::Open(_, until) if *until <= now));
+        self.all.retain(|_, gate| match gate {
+            Gate::Open { until, .. } => now < *until,
+            Gate::Holding { .. } | Gate::Shut => true,
+        });
     }
 
     fn set(&mut self, client: u32, gate: Option<Gate>) {
-        if let Some(Gate::Holding(_, held)) = self.all.remove(&client) {
-            self.held -= held;
+        if let Some(Gate::Holding { bytes, .. }) = self.all.remove(&client) {
+            self.held -= bytes;
         }
-        self.all.extend(gate.map(|it| (client, it)));
+        if let Some(gate) = gate {
+            self.all.insert(client, gate);
+        }
         invariant("no bytes are held without a gate", || {
             self.is_any() || self.held == 0
         });

@@ -65,7 +65,14 @@ pub(crate) struct Push {
 struct Entry {
     at: u64,
     since: Time,
-    what: Waiting,
+    content: Waiting,
+}
+
+/// The end of a lane at which an entry is added.
+#[derive(Clone, Copy)]
+enum End {
+    Front,
+    Back,
 }
 
 // Both the memory budget and the limit of a lane must cover an entry.
@@ -140,10 +147,16 @@ impl Lane {
             }
         }
 
-        if push.copy && held.size().1 <= COPY_AT_ONCE_BYTES {
+        let (_, bytes) = held.size();
+        if push.copy && bytes <= COPY_AT_ONCE_BYTES {
             held.compact();
         }
-        self.add(push.at, push.now, Waiting::Messages(held.clone()), false);
+        self.add(
+            push.at,
+            push.now,
+            Waiting::Messages(held.clone()),
+            End::Back,
+        );
         missed.note_queued(held, push.at);
         if blocked {
             Pushed::Blocked
@@ -153,11 +166,11 @@ impl Lane {
     }
 
     pub(crate) fn pop(&mut self) -> Option<Waiting> {
-        let what = self.take_first()?.what;
+        let content = self.take_first()?.content;
         if !self.is_full() {
             self.full_since = None;
         }
-        Some(what)
+        Some(content)
     }
 
     /// Takes out the entries at these sorted `positions`, and returns each with its position.
@@ -165,9 +178,9 @@ impl Lane {
         let mut taken = Vec::new();
         for entry in std::mem::take(&mut self.entries) {
             if positions.binary_search(&entry.at).is_ok() {
-                self.bytes -= entry.what.cost();
-                self.messages -= entry.what.messages();
-                taken.push((entry.at, entry.what));
+                self.bytes -= entry.content.cost();
+                self.messages -= entry.content.messages();
+                taken.push((entry.at, entry.content));
             } else {
                 self.entries.push_back(entry);
             }
@@ -187,7 +200,7 @@ impl Lane {
     /// The position of the lane's newest entry, if that is a report of dropped messages.
     pub(crate) fn last_gap(&self) -> Option<u64> {
         let last = self.entries.back()?;
-        matches!(last.what, Waiting::Gap(_)).then_some(last.at)
+        matches!(last.content, Waiting::Gap(_)).then_some(last.at)
     }
 
     /// Whether the entry at position `at` of the subscriber's queue is waiting in this lane.
@@ -197,11 +210,11 @@ impl Lane {
 
     /// Copies the lane's segments at these positions of the subscriber's queue out of their read
     /// buffers, so that these large buffers can be freed.
-    pub(crate) fn compact(&self, those: Range<u64>) {
-        let first = self.entries.partition_point(|it| it.at < those.start);
+    pub(crate) fn compact(&self, positions: Range<u64>) {
+        let first = self.entries.partition_point(|it| it.at < positions.start);
         let entries = self.entries.range(first..);
-        for entry in entries.take_while(|it| it.at < those.end) {
-            if let Waiting::Messages(held) = &entry.what {
+        for entry in entries.take_while(|it| it.at < positions.end) {
+            if let Waiting::Messages(held) = &entry.content {
                 held.compact();
             }
         }
@@ -236,9 +249,11 @@ impl Lane {
     /// the lane is free, or its policy is no longer `block`. With less free room, they would have
     /// to pause again at once.
     pub(crate) fn take_relief(&mut self) -> bool {
-        let is_over = self.is_droppable() || self.bytes <= self.config.bytes / 2;
-        let is_relieved = self.is_blocking && is_over;
-        self.is_blocking &= !is_over;
+        let may_resume = self.is_droppable() || self.bytes <= self.config.bytes / 2;
+        let is_relieved = self.is_blocking && may_resume;
+        if is_relieved {
+            self.is_blocking = false;
+        }
         is_relieved
     }
 
@@ -277,7 +292,7 @@ impl Lane {
     pub(crate) fn unreported(&self) -> u64 {
         self.entries
             .iter()
-            .map(|entry| match entry.what {
+            .map(|entry| match entry.content {
                 Waiting::Gap(messages) => messages,
                 Waiting::Messages(_) => 0,
             })
@@ -293,7 +308,7 @@ impl Lane {
         let oldest = self
             .entries
             .iter()
-            .find(|it| matches!(it.what, Waiting::Messages(_)));
+            .find(|it| matches!(it.content, Waiting::Messages(_)));
         oldest.map(|it| it.since)
     }
 
@@ -315,10 +330,12 @@ impl Lane {
 
     /// The segments that wait in the lane, each with its position in the subscriber's queue.
     pub(crate) fn positions(&self) -> impl Iterator<Item = (u64, &Held)> {
-        self.entries.iter().filter_map(|entry| match &entry.what {
-            Waiting::Messages(held) => Some((entry.at, held)),
-            Waiting::Gap(_) => None,
-        })
+        self.entries
+            .iter()
+            .filter_map(|entry| match &entry.content {
+                Waiting::Messages(held) => Some((entry.at, held)),
+                Waiting::Gap(_) => None,
+            })
     }
 
     /// Counts new messages that are dropped instead of being queued. If the subscriber wants
@@ -328,9 +345,9 @@ impl Lane {
         if !push.reports_drops {
             return;
         }
-        match self.entries.back_mut().map(|entry| &mut entry.what) {
+        match self.entries.back_mut().map(|entry| &mut entry.content) {
             Some(Waiting::Gap(gap)) => *gap += messages,
-            _ => self.add(push.at, push.now, Waiting::Gap(messages), false),
+            _ => self.add(push.at, push.now, Waiting::Gap(messages), End::Back),
         }
     }
 
@@ -341,12 +358,12 @@ impl Lane {
         let mut dropped = Dropped::default();
         let mut gap = None;
         while (self.bytes > most || dropped.messages == 0)
-            && let Some(Entry { at, what, .. }) = self.take_first()
+            && let Some(Entry { at, content, .. }) = self.take_first()
         {
-            // The report takes the place of the first drop. At that of the last, it would keep
-            // falling back behind the messages of other lanes.
+            // The report takes the position of the first dropped entry. With the position of the
+            // last one, it would keep falling behind the messages of other lanes.
             let (first, before) = gap.unwrap_or((at, 0));
-            let lost = match what {
+            let lost = match content {
                 Waiting::Gap(messages) => messages,
                 Waiting::Messages(oldest) => {
                     missed.note_dropped(&oldest, at..push.at);
@@ -359,8 +376,10 @@ impl Lane {
             gap = Some((first, before + lost));
         }
 
-        if let Some((at, messages)) = gap.filter(|_| push.reports_drops) {
-            self.add(at, push.now, Waiting::Gap(messages), true);
+        if push.reports_drops
+            && let Some((at, messages)) = gap
+        {
+            self.add(at, push.now, Waiting::Gap(messages), End::Front);
         }
         self.count(dropped.messages, dropped.bytes, push.now);
         dropped
@@ -374,22 +393,21 @@ impl Lane {
         }
     }
 
-    fn add(&mut self, at: u64, since: Time, what: Waiting, first: bool) {
-        self.bytes += what.cost();
-        self.messages += what.messages();
-        let entry = Entry { at, since, what };
-        if first {
-            self.entries.push_front(entry);
-        } else {
-            self.entries.push_back(entry);
+    fn add(&mut self, at: u64, since: Time, content: Waiting, end: End) {
+        self.bytes += content.cost();
+        self.messages += content.messages();
+        let entry = Entry { at, since, content };
+        match end {
+            End::Front => self.entries.push_front(entry),
+            End::Back => self.entries.push_back(entry),
         }
     }
 
     fn take_first(&mut self) -> Option<Entry> {
         let entry = self.entries.pop_front()?;
         self.entries.shrink();
-        self.bytes -= entry.what.cost();
-        self.messages -= entry.what.messages();
+        self.bytes -= entry.content.cost();
+        self.messages -= entry.content.messages();
         Some(entry)
     }
 }
@@ -405,13 +423,12 @@ impl Waiting {
     }
 
     fn cost(&self) -> usize {
-        match self {
-            Self::Messages(held) => held.size().1 + OVERHEAD_BYTES,
-            Self::Gap(_) => OVERHEAD_BYTES,
-        }
+        let (_, bytes) = self.size();
+        bytes + OVERHEAD_BYTES
     }
 
     fn messages(&self) -> u64 {
-        self.size().0
+        let (messages, _) = self.size();
+        messages
     }
 }

@@ -9,7 +9,7 @@ use zmesh_zmtp::intake::ARENA_BYTES;
 
 /// At most this many large last values are tracked so that subscribers can share their memory. The
 /// list must stay short, because each new large value is compared with every entry.
-const MOST: usize = 256;
+const MAX_VALUES: usize = 256;
 
 /// The large last values that have yet to be written to some subscriber. Other subscribers that get
 /// an equal value share its memory.
@@ -33,12 +33,14 @@ impl LargeValues {
             .iter()
             .filter_map(Weak::upgrade)
             .find(|it| **it == message);
-        Bytes::from_owner(Shared(equal.unwrap_or_else(|| {
-            let new = Arc::new(message);
-            self.0.truncate(MOST - 1);
-            self.0.insert(0, Arc::downgrade(&new));
-            new
-        })))
+        if let Some(equal) = equal {
+            return Bytes::from_owner(Shared(equal));
+        }
+
+        let new = Arc::new(message);
+        self.0.truncate(MAX_VALUES - 1);
+        self.0.insert(0, Arc::downgrade(&new));
+        Bytes::from_owner(Shared(new))
     }
 }
 

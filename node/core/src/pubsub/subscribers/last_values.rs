@@ -5,7 +5,7 @@ use super::lane::LaneId;
 use super::queue::Segment;
 use super::receiver::{ClientLane, push};
 use crate::invariants::invariant;
-use crate::pubsub::catch_up::catching_up::that_have_read;
+use crate::pubsub::catch_up::catching_up::live_recipients;
 use crate::pubsub::catch_up::digest::for_each_topic;
 use crate::pubsub::catch_up::stamps::OriginStamp;
 use crate::pubsub::context::Context;
@@ -14,7 +14,7 @@ use crate::wire::PartitionId;
 
 /// The partition and the stamp of messages on topics with `keep`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ValueStamp {
     pub(super) partition: PartitionId,
     pub(super) stamp: OriginStamp,
 }
@@ -22,8 +22,8 @@ pub(super) struct Place {
 /// Whether to skip a last value because subscribers already have one with a higher stamp. If so,
 /// schedules a new read of the partition from its owner, whose value is authoritative. `late` has
 /// the message's partition and stamp, or is `None` if the message cannot be outdated.
-pub(super) fn skips_late(context: &mut Context, late: Option<Place>, message: &[u8]) -> bool {
-    let Some(Place { partition, stamp }) = late else {
+pub(super) fn skips_late(context: &mut Context, late: Option<ValueStamp>, message: &[u8]) -> bool {
+    let Some(ValueStamp { partition, stamp }) = late else {
         return false;
     };
     let mut is_superseded = false;
@@ -39,8 +39,12 @@ pub(super) fn skips_late(context: &mut Context, late: Option<Place>, message: &[
 }
 
 /// Remembers a segment's last values as those that subscribers now have. Returns what they replace.
-pub(super) fn note_published(context: &mut Context, place: Place, segment: &Segment) -> ValuesInfo {
-    let Place { partition, stamp } = place;
+pub(super) fn note_published(
+    context: &mut Context,
+    stamped: ValueStamp,
+    segment: &Segment,
+) -> ValuesInfo {
+    let ValueStamp { partition, stamp } = stamped;
     let replaced = context
         .refresh
         .latest
@@ -57,18 +61,18 @@ pub(super) fn put_new(
     context: &mut Context,
     ids: &[u32],
     lane: LaneId,
-    place: Place,
+    stamped: ValueStamp,
     segment: &Segment,
 ) -> Vec<ClientLane> {
     let mut full = Vec::new();
     let bytes = &segment.bytes;
     let read = for_each_message(bytes, 0..bytes.len(), context.limits.frames, |span| {
-        let ids = that_have_read(context, ids, place.partition, span.topic(bytes));
+        let ids = live_recipients(context, ids, stamped.partition, span.topic(bytes));
         let segment = Segment {
             bytes: bytes.slice(span.range()),
             messages: 1,
         };
-        let values = note_published(context, place, &segment);
+        let values = note_published(context, stamped, &segment);
         full.extend(push(context, &ids, lane, Some(values), segment));
     });
     invariant("segments contain whole messages", || read.is_ok());

@@ -4,6 +4,8 @@
 //! replaces its messages. All lanes share one order: messages leave the queue in the order in which
 //! they entered it.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::held::Held;
@@ -46,8 +48,9 @@ pub(crate) struct Queue {
     /// The number of entries in all lanes together.
     len: usize,
     next: u64,
-    /// Where the queue ended (`next`) at the last call of [`Queue::compact`], and the call before.
-    compacted: (u64, u64),
+    /// The positions that were queued between the last two calls of [`Queue::compact`]. The next
+    /// call copies these entries out of their read buffers.
+    to_compact: Range<u64>,
     /// The number of messages dropped in lanes that were since removed with their queue rules.
     dropped_before: u64,
 }
@@ -62,7 +65,7 @@ pub(crate) struct PushOptions {
 /// An entry that was taken out of a queue.
 #[derive(Debug)]
 pub(crate) struct Popped {
-    pub(crate) what: Waiting,
+    pub(crate) content: Waiting,
     /// The entry's position: a subscriber's queue numbers its entries as they are queued.
     pub(crate) at: u64,
     pub(crate) lane: LaneId,
@@ -80,7 +83,7 @@ impl Queue {
             missed: Missed::new(missed),
             len: 0,
             next: 0,
-            compacted: (0, 0),
+            to_compact: 0..0,
             dropped_before: 0,
         }
     }
@@ -196,11 +199,10 @@ impl Queue {
         invariant("a queue counts the entries of its lanes", || {
             self.len == self.all().map(Lane::len).sum::<usize>()
         });
-        let (last, before) = self.compacted;
         for lane in self.all() {
-            lane.compact(before..last);
+            lane.compact(self.to_compact.clone());
         }
-        self.compacted = (self.next, last);
+        self.to_compact = self.to_compact.end..self.next;
     }
 
     pub(crate) fn pop(&mut self) -> Option<Popped> {
@@ -213,13 +215,13 @@ impl Queue {
         };
 
         let at = lane.first()?;
-        let what = lane.pop()?;
+        let content = lane.pop()?;
         self.len -= 1;
-        if let Waiting::Messages(held) = &what {
+        if let Waiting::Messages(held) = &content {
             self.missed.note_taken(held, at);
         }
         Some(Popped {
-            what,
+            content,
             at,
             lane: lane.id(),
             freed: lane.take_relief(),
@@ -236,8 +238,8 @@ impl Queue {
         for lane in &mut self.lanes {
             let taken = lane.extract(positions);
             let mut freed = !taken.is_empty() && lane.take_relief();
-            all.extend(taken.into_iter().map(|(at, what)| Popped {
-                what,
+            all.extend(taken.into_iter().map(|(at, content)| Popped {
+                content,
                 at,
                 lane: lane.id(),
                 freed: std::mem::take(&mut freed),
@@ -246,7 +248,7 @@ impl Queue {
 
         self.len -= all.len();
         for popped in &all {
-            if let Waiting::Messages(held) = &popped.what {
+            if let Waiting::Messages(held) = &popped.content {
                 self.missed.note_taken(held, popped.at);
             }
         }
@@ -331,12 +333,11 @@ impl Queue {
     }
 
     fn index_of(&mut self, id: LaneId, config: QueueConfig) -> usize {
-        let found = self.lanes.iter().position(|lane| lane.id() == id);
-        let index = found.unwrap_or(self.lanes.len());
-        if found.is_none() {
-            self.lanes.push(Lane::new(id, config));
+        if let Some(index) = self.lanes.iter().position(|lane| lane.id() == id) {
+            return index;
         }
-        index
+        self.lanes.push(Lane::new(id, config));
+        self.lanes.len() - 1
     }
 }
 

@@ -66,8 +66,11 @@ impl Heard {
     /// out when it built its page. It is `u64::MAX` if the origin left the mesh so long ago that
     /// the owner no longer lists its numbers.
     pub(crate) fn last_of(&self, origin: Instance, partition: PartitionId) -> Option<MessageSeq> {
-        let number = self.numbers.get(&(partition, origin)).copied();
-        number.or_else(|| self.retired.contains(&origin).then_some(RETIRED))
+        match self.numbers.get(&(partition, origin)) {
+            Some(number) => Some(*number),
+            None if self.retired.contains(&origin) => Some(RETIRED),
+            None => None,
+        }
     }
 }
 
@@ -76,13 +79,11 @@ impl Received {
     /// the sequence numbers up to which the owner has each origin's messages.
     pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: PartitionId) -> bool {
         self.processes.iter().any(|(origin, process)| {
-            let last = process.streams.get(&StreamId::values(partition));
-            last.is_some_and(|last| {
-                heard
-                    .last_of(*origin, partition)
-                    .unwrap_or(MessageSeq::ZERO)
-                    < *last
-            })
+            let Some(received) = process.streams.get(&StreamId::values(partition)) else {
+                return false;
+            };
+            let in_page = heard.last_of(*origin, partition);
+            in_page.unwrap_or(MessageSeq::ZERO) < *received
         })
     }
 
@@ -90,9 +91,11 @@ impl Received {
     /// messages which this node has already received. Such a page is probably from a former owner.
     /// A page that its owner has declared complete never counts as outdated.
     pub(crate) fn stale_in(&self, page: &Page) -> PartitionSet {
+        if page.is_complete.0 {
+            return PartitionSet::default();
+        }
         page.heard
             .iter()
-            .filter(|_| !page.is_complete.0)
             .filter(|it| self.last_of(it.origin, StreamId::values(it.partition)) > it.number)
             .map(|it| it.partition)
             .collect()
@@ -177,7 +180,8 @@ impl Received {
                 process.gone_since = None;
                 return true;
             }
-            now.saturating_sub(*process.gone_since.get_or_insert(now)) < GONE_PEER_REMEMBERED_FOR
+            let gone_since = *process.gone_since.get_or_insert(now);
+            now.saturating_sub(gone_since) < GONE_PEER_REMEMBERED_FOR
         });
     }
 

@@ -8,11 +8,11 @@ use zmesh_zmtp::frames::{FrameError, Item, item_at};
 
 use super::blocked::Blocked;
 use super::budget::{count_if_unwanted, enforce_budget, note_drop};
-use super::client::Asked;
+use super::client::QueueAction;
 use super::delivered::Delivered;
 use super::held::ValuesInfo;
 use super::lane::LaneId;
-use super::last_values::{Place, note_published, put_new, skips_late};
+use super::last_values::{ValueStamp, note_published, put_new, skips_late};
 use super::queue::Segment;
 use super::received::Received;
 use crate::invariants::invariant;
@@ -78,7 +78,7 @@ pub(crate) struct Routed<'a> {
 #[derive(Debug)]
 struct LocalRun {
     set: SetId,
-    place: Option<Place>,
+    stamped: Option<ValueStamp>,
     range: Range<usize>,
     messages: u32,
 }
@@ -137,9 +137,9 @@ impl Receiver {
             for id in ids {
                 let client = clients.get_mut(id);
                 match client.map(|it| it.note_gap(count, lane, config.of(id), *now)) {
-                    Some(Asked::Wake) => context.outputs.push_back(Output::Client(id)),
-                    Some(Asked::Close) => context.outputs.push_back(Output::CloseClient(id)),
-                    Some(Asked::Nothing | Asked::Hold) | None => {}
+                    Some(QueueAction::Wake) => context.outputs.push_back(Output::Client(id)),
+                    Some(QueueAction::Close) => context.outputs.push_back(Output::CloseClient(id)),
+                    Some(QueueAction::Nothing | QueueAction::Hold) | None => {}
                 }
             }
         }
@@ -172,28 +172,37 @@ impl Receiver {
         let chunk = record.chunk;
         let stream = header.stream;
         let last = header.last();
-        let place = record.place();
+        let stamped = record.stamped();
         if stream != StreamId::DIRECT && !self.received.is_new_of(origin, stream, last) {
             context.stats.duplicate_records += 1;
             return Ok(());
         }
 
         let publisher = header.connection();
-        self.is_from_uplink = ClientId(publisher).is_internal() && place.is_none();
-        let muted = match ClientId(publisher).is_internal() {
-            // Skip late messages from an uplink that a newer one has replaced. The new uplink
-            // reports their loss. Let last values pass, because subscribers must end up with the
-            // same value as the topic's owner.
-            true if place.is_none() && self.fenced.contains(&(origin, publisher)) => {
-                return Ok(());
-            }
-            true => {
-                let own = self.siblings.get(&publisher).unwrap_or(&publisher);
-                self.uplink.or((origin == context.me).then_some(*own))
-            }
-            false => None,
+        let is_internal = ClientId(publisher).is_internal();
+        self.is_from_uplink = is_internal && stamped.is_none();
+        // Skip late messages from an uplink that a newer one has replaced. The new uplink reports
+        // their loss. Let last values pass, because subscribers must end up with the same value as
+        // the topic's owner.
+        if self.is_from_uplink && self.fenced.contains(&(origin, publisher)) {
+            return Ok(());
+        }
+
+        let muted = if !is_internal {
+            None
+        } else if self.uplink.is_some() {
+            self.uplink
+        } else if origin == context.me {
+            Some(self.siblings.get(&publisher).copied().unwrap_or(publisher))
+        } else {
+            None
         };
-        if muted != self.muted || self.local_run.as_ref().is_some_and(|it| it.place != place) {
+        if muted != self.muted
+            || self
+                .local_run
+                .as_ref()
+                .is_some_and(|it| it.stamped != stamped)
+        {
             self.end_buffer(context, chunk);
             self.muted = muted;
         }
@@ -201,14 +210,14 @@ impl Receiver {
         context
             .clients
             .set_record(Some(((origin, stream), header.last())));
-        if place.is_none() || context.orders.has_feeds() {
+        if stamped.is_none() || context.orders.has_feeds() {
             context.gates.note_record(origin, header);
         }
 
         let mut full = Vec::new();
         let is_resent = header.is_resent();
         for range in record.ranges {
-            self.deliver_range(context, place, is_resent, chunk, range.clone(), &mut full)?;
+            self.deliver_range(context, stamped, is_resent, chunk, range.clone(), &mut full)?;
         }
 
         let run = self.local_run.as_ref();
@@ -231,7 +240,7 @@ impl Receiver {
     fn deliver_range(
         &mut self,
         context: &mut Context,
-        place: Option<Place>,
+        stamped: Option<ValueStamp>,
         is_resent: bool,
         chunk: &Bytes,
         range: Range<usize>,
@@ -241,22 +250,25 @@ impl Receiver {
         let mut last = None;
         let buffer = chunk.get(..range.end).ok_or(FrameError::BadFlags)?;
         let latest = &context.refresh.latest;
-        let late = place.filter(|it| latest.may_supersede(it.partition, it.stamp));
+        let late = stamped.filter(|it| latest.may_supersede(it.partition, it.stamp));
         while at < range.end {
             let span = message_at(buffer, at, context.limits.frames)?;
             at = span.end as usize;
             let first = span.topic(buffer);
-            let (mark, topic) = marked(first).map_or((None, first), |(it, of)| (Some(it), of));
+            let (mark, topic) = match marked(first) {
+                Some((mark, subject)) => (Some(mark), subject),
+                None => (None, first),
+            };
             let set = context.clients.matcher.find_next(topic, &mut last);
             // To subscribers, the messages of a feed are ordinary ones.
-            let place = place.filter(|_| !context.orders.is_feed(topic));
-            let late = place.and(late);
+            let stamped = stamped.filter(|_| !context.orders.is_feed(topic));
+            let late = stamped.and(late);
             let span = span.range();
             if let Some(run) = &mut self.local_run
                 && mark.is_none()
                 && late.is_none()
                 && run.set == set
-                && run.place == place
+                && run.stamped == stamped
                 && run.range.end == span.start
             {
                 run.range.end = span.end;
@@ -269,16 +281,23 @@ impl Receiver {
                 Some(Mark::Trace(id)) => trace_delivered(context, id, set),
                 Some(Mark::Acked(key)) => {
                     let segment =
-                        self.unless_duplicate(context, key, &chunk[span], place, is_resent);
-                    if let Some(segment) = segment.as_ref().filter(|_| self.is_from_uplink) {
+                        self.unless_duplicate(context, key, &chunk[span], stamped, is_resent);
+                    if self.is_from_uplink
+                        && let Some(segment) = &segment
+                    {
                         count_if_unwanted(context, set, segment);
                     }
-                    let muted = self
-                        .muted
-                        .or(self.uplink.filter(|_| system::is_stored(first)));
-                    match segment.filter(|it| !skips_late(context, late, &it.bytes)) {
-                        Some(segment) => full.extend(put(context, set, muted, place, segment)),
-                        None => context.clients.skip(set),
+                    // A message that is in the edge's outbox must not also pass through the uplink.
+                    let muted = match self.muted {
+                        None if system::is_stored(first) => self.uplink,
+                        muted => muted,
+                    };
+                    if let Some(segment) = segment
+                        && !skips_late(context, late, &segment.bytes)
+                    {
+                        full.extend(put(context, set, muted, stamped, segment));
+                    } else {
+                        context.clients.skip(set);
                     }
                 }
                 None if skips_late(context, late, &chunk[span.clone()]) => {
@@ -287,7 +306,7 @@ impl Receiver {
                 None => {
                     self.local_run = Some(LocalRun {
                         set,
-                        place,
+                        stamped,
                         range: span,
                         messages: 1,
                     });
@@ -305,18 +324,22 @@ impl Receiver {
         context: &mut Context,
         key: u128,
         message: &[u8],
-        place: Option<Place>,
+        stamped: Option<ValueStamp>,
         is_resent: bool,
     ) -> Option<Segment> {
         let segment = self.unmark(context, key, message);
         if segment.is_none() && !is_resent {
             // Read the partition's last values again: the owner has stored this skipped duplicate
             // as a new value, so the subscribers' value may now differ.
-            context.refresh.doubt(place.iter().map(|it| it.partition));
+            context.refresh.doubt(stamped.iter().map(|it| it.partition));
         }
 
-        let may_be_read = is_resent && place.is_some();
-        segment.filter(|it| !(may_be_read && context.refresh.latest.is_known(&it.bytes)))
+        let segment = segment?;
+        let may_be_read = is_resent && stamped.is_some();
+        if may_be_read && context.refresh.latest.is_known(&segment.bytes) {
+            return None;
+        }
+        Some(segment)
     }
 
     /// Strips the idempotency key from a message. Returns `None` if that key was seen before.
@@ -341,7 +364,7 @@ impl Receiver {
             bytes: extract(chunk, run.range),
             messages: run.messages,
         };
-        put(context, run.set, self.muted, run.place, segment)
+        put(context, run.set, self.muted, run.stamped, segment)
     }
 
     /// Queues the messages from the read buffer `chunk` that were still being collected into a
@@ -408,7 +431,7 @@ impl Receiver {
     /// the edge does not get its own messages back. `None` removes the pair.
     pub(crate) fn set_sibling(&mut self, publisher: ClientId, subscriber: Option<ClientId>) {
         match subscriber {
-            Some(it) => self.siblings.insert(publisher.0, it.0),
+            Some(subscriber) => self.siblings.insert(publisher.0, subscriber.0),
             None => self.siblings.remove(&publisher.0),
         };
     }
@@ -426,11 +449,11 @@ impl Receiver {
 }
 
 impl Routed<'_> {
-    fn place(&self) -> Option<Place> {
+    fn stamped(&self) -> Option<ValueStamp> {
         let is_of_uplink = ClientId(self.header.connection()).is_internal();
         let time = self.stamp.unwrap_or(Stamp::ZERO);
         let origin = (!is_of_uplink).then_some(self.origin);
-        self.header.stream.is_values().then_some(Place {
+        self.header.stream.is_values().then_some(ValueStamp {
             partition: self.header.stream.partition(),
             stamp: OriginStamp { time, origin },
         })
@@ -443,7 +466,7 @@ fn put(
     context: &mut Context,
     set: SetId,
     muted: Option<u32>,
-    place: Option<Place>,
+    stamped: Option<ValueStamp>,
     segment: Segment,
 ) -> Vec<ClientLane> {
     let (ids, lane) = context.clients.matcher.wanted_by(set);
@@ -452,17 +475,21 @@ fn put(
         ids.retain(|it| *it != muted);
     }
 
-    if context.gates.is_any() && place.is_none() {
+    if context.gates.is_any() && stamped.is_none() {
         let budget = context.budgets.moving_bytes();
         ids.retain(|it| context.gates.admits(*it, &segment, budget));
     }
 
-    match place.filter(|_| !ids.is_empty()) {
-        Some(place) if context.catching_up.is_any_of(&ids) => {
-            put_new(context, &ids, lane, place, &segment)
+    if ids.is_empty() {
+        return Vec::new();
+    }
+
+    match stamped {
+        Some(stamped) if context.catching_up.is_any_of(&ids) => {
+            put_new(context, &ids, lane, stamped, &segment)
         }
-        place => {
-            let values = place.map(|it| note_published(context, it, &segment));
+        _ => {
+            let values = stamped.map(|it| note_published(context, it, &segment));
             push(context, &ids, lane, values, segment)
         }
     }
@@ -493,10 +520,10 @@ pub(crate) fn push(
     let held = clients.hold(segment, lane).of(values);
     for id in ids.iter().copied().map(ClientId) {
         match clients.push(id, &held, lane, stats, *now) {
-            Asked::Nothing => {}
-            Asked::Wake => outputs.push_back(Output::Client(id)),
-            Asked::Hold => full.push((id, lane)),
-            Asked::Close => outputs.push_back(Output::CloseClient(id)),
+            QueueAction::Nothing => {}
+            QueueAction::Wake => outputs.push_back(Output::Client(id)),
+            QueueAction::Hold => full.push((id, lane)),
+            QueueAction::Close => outputs.push_back(Output::CloseClient(id)),
         }
     }
 

@@ -30,7 +30,7 @@ enum State {
     InForce,
     /// The queue rule is deleted, but its lane may still contain messages in some subscribers'
     /// queues.
-    Gone,
+    Deleted,
     /// The queue rule is deleted and no subscriber has its lane, so a new rule may reuse its index.
     Free,
 }
@@ -38,13 +38,13 @@ enum State {
 impl Rules {
     /// Creates an empty set of queue rules. `queue` has the settings for topics that match no rule.
     pub(crate) fn new(queue: QueueConfig) -> Self {
-        let without = Rule {
+        let default = Rule {
             prefix: Box::default(),
             config: queue,
             state: State::InForce,
         };
         Self {
-            slots: vec![without],
+            slots: vec![default],
         }
     }
 
@@ -102,14 +102,14 @@ impl Rules {
             match current {
                 Some(current) if rule.state != State::Free => {
                     rule.config = current.config(queue);
-                    if rule.state == State::Gone {
+                    if rule.state == State::Deleted {
                         rule.state = State::InForce;
-                        index.insert(&rule.prefix, number(slot));
+                        index.insert(&rule.prefix, index_id(slot));
                     }
                 }
                 None if rule.state == State::InForce => {
-                    rule.state = State::Gone;
-                    index.remove(&rule.prefix, number(slot));
+                    rule.state = State::Deleted;
+                    index.remove(&rule.prefix, index_id(slot));
                 }
                 _ => {}
             }
@@ -134,7 +134,7 @@ impl Rules {
         };
         let free = self.slots.iter().position(|it| it.state == State::Free);
         let slot = free.unwrap_or(self.slots.len());
-        index.insert(&rule.prefix, number(slot));
+        index.insert(&rule.prefix, index_id(slot));
         if slot == self.slots.len() {
             self.slots.push(rule);
         } else {
@@ -146,7 +146,7 @@ impl Rules {
     /// some subscriber still has.
     pub(crate) fn free_unused(&mut self, used: &HashSet<LaneId>) {
         for (slot, rule) in self.slots.iter_mut().enumerate() {
-            if rule.state == State::Gone && !used.contains(&LaneId(slot as u32)) {
+            if rule.state == State::Deleted && !used.contains(&LaneId(slot as u32)) {
                 rule.state = State::Free;
             }
         }
@@ -155,6 +155,6 @@ impl Rules {
 
 /// Converts a queue rule's lane id to its id in the prefix index. Clients share that index, so the
 /// ids of rules lie above all client ids.
-fn number(slot: usize) -> u32 {
+fn index_id(slot: usize) -> u32 {
     LAST_CLIENT + slot as u32
 }

@@ -85,7 +85,7 @@ impl SlowSubscribers {
     ) -> Vec<(ClientId, Slow)> {
         let mut changes = Vec::new();
         self.episodes.retain(|id, episode| {
-            let Some((episode, queue)) = episode.as_mut().zip(queue_of(*id)) else {
+            let (Some(episode), Some(queue)) = (episode, queue_of(*id)) else {
                 return false;
             };
             let change = episode.take_change(queue, rules, now);
@@ -99,7 +99,8 @@ impl SlowSubscribers {
 
 impl Episode {
     fn take_change(&mut self, queue: &Queue, rules: &Rules, now: Time) -> Option<Slow> {
-        if !std::mem::replace(&mut self.is_reported, true) {
+        if !self.is_reported {
+            self.is_reported = true;
             return Some(Slow::Full {
                 policy: rules.config(self.lane).policy,
                 prefix: rules.prefix(self.lane).to_vec(),

@@ -54,7 +54,7 @@ pub(super) fn over_budget<'a>(
         let new: BTreeMap<_, _> = messages
             .iter()
             .map(|it| (it.as_ptr(), it.len()))
-            .filter(|it| !held.contains_key(&it.0))
+            .filter(|(address, _)| !held.contains_key(address))
             .collect();
         let bytes: usize = new.values().sum();
         // Keep the subscriber connected if its large messages need no extra memory or fit into the

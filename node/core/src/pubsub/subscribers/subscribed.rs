@@ -72,9 +72,15 @@ impl Subscribed {
         if names::asks_for(EVENT_TOPIC, prefix) || prefix.starts_with(EVENT_TOPIC) {
             self.events.insert(prefix.to_vec());
         }
-        self.terms |= prefix == TERM_TOPIC;
-        self.ready += u32::from(names::asks_for(READY_TOPIC, prefix));
-        self.dropped += u32::from(names::asks_for(DROPPED_TOPIC, prefix));
+        if prefix == TERM_TOPIC {
+            self.terms = true;
+        }
+        if names::asks_for(READY_TOPIC, prefix) {
+            self.ready += 1;
+        }
+        if names::asks_for(DROPPED_TOPIC, prefix) {
+            self.dropped += 1;
+        }
         true
     }
 
@@ -85,9 +91,15 @@ impl Subscribed {
         }
         self.bytes -= prefix.len();
         self.events.remove(prefix);
-        self.terms &= prefix != TERM_TOPIC;
-        self.ready -= u32::from(names::asks_for(READY_TOPIC, prefix));
-        self.dropped -= u32::from(names::asks_for(DROPPED_TOPIC, prefix));
+        if prefix == TERM_TOPIC {
+            self.terms = false;
+        }
+        if names::asks_for(READY_TOPIC, prefix) {
+            self.ready -= 1;
+        }
+        if names::asks_for(DROPPED_TOPIC, prefix) {
+            self.dropped -= 1;
+        }
         true
     }
 

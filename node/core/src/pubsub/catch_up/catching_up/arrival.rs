@@ -78,7 +78,7 @@ fn take_page(
     page: &Page,
     mut stale: PartitionSet,
 ) -> Result<(), BadMessage> {
-    let Some((client, prefix)) = context.catching_up.asked.get(&page.id).cloned() else {
+    let Some((client, prefix)) = context.catching_up.requests.get(&page.id).cloned() else {
         return Ok(());
     };
 
@@ -112,9 +112,9 @@ fn take_page(
     // That message may have been skipped for the client, on the assumption that the page would
     // include it.
     let heard = Heard::of(page);
-    let left_out = page.partitions.and(&reading.left_out);
+    let skipped = page.partitions.and(&reading.skipped);
     let is_ahead = |it: &PartitionId| received.is_ahead_of(&heard, *it);
-    stale.extend(left_out.iter().filter(is_ahead));
+    stale.extend(skipped.iter().filter(is_ahead));
 
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
@@ -148,7 +148,7 @@ fn deliver_page(
     read: &PartitionSet,
     is_repeated: bool,
 ) -> Result<(), BadMessage> {
-    let mut got = BTreeSet::new();
+    let mut delivered = BTreeSet::new();
     context.clients.matcher.trim();
     let queued = queued_values(context, client);
     let mut stamps = page.stamps.iter();
@@ -169,13 +169,13 @@ fn deliver_page(
                     continue;
                 }
                 refresh::note_first_read(context, client, prefix, &topic);
-                got.insert(topic.key());
+                delivered.insert(topic.key());
             }
         }
 
         Ok(())
     })?;
-    refresh::note_unread(context, client, prefix, read, &got);
+    refresh::note_unread(context, client, prefix, read, &delivered);
     Ok(())
 }
 
@@ -221,7 +221,7 @@ fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
         for (_, held) in client
             .queue()
             .positions()
-            .filter(|it| !progress.will_skip(it.0))
+            .filter(|(at, _)| !progress.will_skip(*at))
         {
             for_each_key(held, |key, _, last| {
                 _ = queued.insert(key, Digest::of(last))
@@ -246,16 +246,19 @@ fn deliver(
     };
 
     let key = topic.key();
-    let has = queued
+    let current = queued
         .get(&key)
         .copied()
         .or(state.queue().missed.written(key));
-    let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
+    let first = match current.and_then(|digest| topic.find(digest)) {
+        Some(at) => at + 1,
+        None => 0,
+    };
     let is_watcher = context.snapshots.is_watcher(client);
     let last = topic.spans.len() - 1;
     // Send a watcher the topic's last message even if it has that message already, because a
     // watcher deletes the topics that its snapshot lacks.
-    let first = if is_repeated || is_watcher && first > last {
+    let first = if is_repeated || (is_watcher && first > last) {
         last
     } else {
         first

@@ -173,8 +173,10 @@ impl<'page> Topic<'page> {
     /// Whether the topic has a later stamp in the page than the value that this node's subscribers
     /// have. Also `true` if they have received nothing on this topic.
     pub(super) fn is_later(&self, latest: &Latest) -> bool {
-        let known = latest.find_stamp(self.name);
-        known.is_none_or(|it| it.time.is_known_before(self.stamp.time))
+        match latest.find_stamp(self.name) {
+            Some(known) => known.time.is_known_before(self.stamp.time),
+            None => true,
+        }
     }
 
     /// The index of the first of this topic's messages to send to a subscriber that has missed
@@ -186,8 +188,11 @@ impl<'page> Topic<'page> {
             Start::At(first) => self.find(first).unwrap_or(0),
             // Send only the topic's newest message, or nothing if the subscriber has it. Skip the
             // earlier ones, because after a merge the subscriber may have received some of them.
-            Start::After(value @ Some(_)) => self.last() + usize::from(value == self.value()),
-            Start::After(None) => usize::from(deletes(&self.spans[0], self.chunk)),
+            Start::After(value @ Some(_)) if value == self.value() => self.spans.len(),
+            Start::After(Some(_)) => self.last(),
+            // The subscriber has no value, so it needs no leading deletion.
+            Start::After(None) if deletes(&self.spans[0], self.chunk) => 1,
+            Start::After(None) => 0,
         }
     }
 
@@ -196,17 +201,22 @@ impl<'page> Topic<'page> {
     fn is_for(&self, context: &mut Context, at: usize, client: ClientId) -> bool {
         let span = &self.spans[at];
         let ids = self.subscribers(context, at);
-        ids.binary_search(&client.0).is_ok()
-            && !(self.is_notice && client.is_internal())
-            && (deletes(span, self.chunk)
-                || catching_up::has_read(context, client, self.partition, span.topic(self.chunk)))
+        let is_subscribed = ids.binary_search(&client.0).is_ok();
+        let is_notice_for_uplink = self.is_notice && client.is_internal();
+        if !is_subscribed || is_notice_for_uplink {
+            return false;
+        }
+
+        deletes(span, self.chunk)
+            || catching_up::has_read(context, client, self.partition, span.topic(self.chunk))
     }
 
     /// The ids of the clients whose subscriptions match this topic's message at index `at`.
     fn subscribers<'a>(&self, context: &'a mut Context, at: usize) -> &'a [u32] {
         let topic = self.spans[at].topic(self.chunk);
         let set = context.clients.matcher.find(topic);
-        context.clients.matcher.wanted_by(set).0
+        let (ids, _) = context.clients.matcher.wanted_by(set);
+        ids
     }
 }
 
@@ -230,7 +240,10 @@ pub(crate) fn handle_page(
 
     let requests = &mut context.refresh.requests;
     let is_answer = requests.get(&from).is_some_and(|it| it.id == page.id);
-    let Some(request) = is_answer.then(|| requests.remove(&from)).flatten() else {
+    if !is_answer {
+        return Ok(());
+    }
+    let Some(request) = requests.remove(&from) else {
         return Ok(());
     };
 
@@ -253,12 +266,8 @@ pub(crate) fn handle_page(
         let ([lost, expired], evicted) =
             lost::values(context, partition, is_pruned, &request.prefix, &stored);
         let deleted = lost::deletions(context, partition, &stored);
-        if pass.compare(
-            context,
-            partition,
-            &[stored, lost, deleted, expired],
-            &evicted,
-        ) {
+        let topics = [stored, lost, deleted, expired];
+        if pass.compare(context, partition, &topics, &evicted) {
             current.insert(partition)
         } else {
             context.refresh.deferred.insert(partition)
@@ -285,20 +294,20 @@ pub(crate) fn handle_page(
 }
 
 impl Pass {
-    fn may_take_back(&self, latest: &Latest, name: &[u8]) -> bool {
+    fn may_revert(&self, latest: &Latest, name: &[u8]) -> bool {
         self.complete_at
             .is_some_and(|it| !latest.has_changed(name, it))
     }
 
     /// Whether a topic's value in the page replaces the value that this node's subscribers have.
-    fn counts(&self, latest: &Latest, topic: &Topic<'_>) -> bool {
+    fn replaces(&self, latest: &Latest, topic: &Topic<'_>) -> bool {
         let is_earlier = topic
             .stamp
             .time
             .is_known_before(latest.stamp_of(topic.name).time);
-        let takes_back =
-            || (is_earlier || !topic.is_known(latest)) && self.may_take_back(latest, topic.name);
-        self.is_calm && (topic.is_later(latest) || topic.is_notice || takes_back())
+        let reverts =
+            || (is_earlier || !topic.is_known(latest)) && self.may_revert(latest, topic.name);
+        self.is_calm && (topic.is_later(latest) || topic.is_notice || reverts())
     }
 
     /// Compares the owner's `topics` of one partition with the subscribers' values, and queues what
@@ -317,13 +326,13 @@ impl Pass {
             && all().all(|topic| {
                 let latest = &context.refresh.latest;
                 topic.is_known(latest)
-                    || self.counts(latest, &topic)
+                    || self.replaces(latest, &topic)
                     || topic.subscribers(context, topic.last()).is_empty()
             });
         for topic in all() {
             let mut clients = waiting.clone();
             let latest = &context.refresh.latest;
-            if self.counts(latest, &topic) {
+            if self.replaces(latest, &topic) {
                 let others = pass_on(context, &topic, None)
                     .into_iter()
                     .filter(|it| waiting.binary_search(it).is_err());
@@ -343,18 +352,21 @@ impl Pass {
             let mut clients = waiting.iter().filter_map(|it| context.clients.get(*it));
             if clients.any(|it| it.queue().missed.contains(key)) {
                 let latest = &mut context.refresh.latest;
-                is_current &= self.may_take_back(latest, name) && latest.remove(name).is_some();
+                is_current &= self.may_revert(latest, name) && latest.remove(name).is_some();
             }
         }
 
-        for id in waiting.into_iter().filter(|_| is_current) {
+        if !is_current {
+            return false;
+        }
+        for id in waiting {
             if let Some(client) = context.clients.get_mut(id) {
                 let start = client.queue().start();
                 client.missed_mut().settle(partition, start);
                 self.served.insert(id);
             }
         }
-        is_current
+        true
     }
 
     /// Returns the subscribers that wait for missed values of `partition` and have room in their
@@ -405,8 +417,12 @@ pub(super) fn pass_on(
     let latest = &mut context.refresh.latest;
     let key = topic.key();
     let value = topic.value();
-    let has = latest.get(topic.name).map(|it| it.digest);
-    let origin = latest.stamp_of(topic.name).origin.filter(|_| has == value);
+    let previous = latest.get(topic.name).map(|it| it.digest);
+    let origin = if previous == value {
+        latest.stamp_of(topic.name).origin
+    } else {
+        None
+    };
     latest.set(
         topic.name(),
         value,
@@ -417,35 +433,36 @@ pub(super) fn pass_on(
     );
 
     let subject = topic.spans[topic.last()].topic(topic.chunk);
-    let lacks = |id: &ClientId| {
+    let note_missed = |id: &ClientId| {
         let elsewhere = context.refresh.read_elsewhere.get(id);
         let is_unknown = elsewhere.is_some_and(|it| it.contains(topic.partition));
-        let has_value = has == value || has.is_none() && is_unknown;
-        let has_value = has_value || topic.is_notice && id.is_internal();
+        let has_value = previous == value || (previous.is_none() && is_unknown);
+        let is_notice_for_uplink = topic.is_notice && id.is_internal();
         let has_read = catching_up::has_read(context, *id, topic.partition, subject)
-            || value.is_none() && catching_up::may_be_ahead(context, *id);
-        if has_value || !has_read {
+            || (value.is_none() && catching_up::may_be_ahead(context, *id));
+        if has_value || is_notice_for_uplink || !has_read {
             return false;
         }
 
-        context.clients.get_mut(*id).is_some_and(|client| {
-            let start = client.queue().start();
-            let end = client.queue().end();
-            let missed = client.missed_mut();
-            // Cancel the resend if the subscriber already has this value. That happens when a merge
-            // has undone the changes that the subscriber missed.
-            if !is_unknown && missed.cancel(key, value, start) {
-                return false;
-            }
-            missed.add(key, has, topic.message(topic.last()), end);
-            true
-        })
+        let Some(client) = context.clients.get_mut(*id) else {
+            return false;
+        };
+        let start = client.queue().start();
+        let end = client.queue().end();
+        let missed = client.missed_mut();
+        // Cancel the resend if the subscriber already has this value. That happens when a merge
+        // has undone the changes that the subscriber missed.
+        if !is_unknown && missed.cancel(key, value, start) {
+            return false;
+        }
+        missed.add(key, previous, topic.message(topic.last()), end);
+        true
     };
 
     ids.into_iter()
         .map(ClientId)
         .filter(|id| reader != Some(*id))
-        .filter(lacks)
+        .filter(note_missed)
         .collect()
 }
 
@@ -488,8 +505,9 @@ fn refill(
             });
             let stats = &mut context.stats;
             let now = context.now;
-            let client = context.clients.get_mut(id);
-            if client.is_some_and(|it| it.refill(held, stats, now)) {
+            if let Some(client) = context.clients.get_mut(id)
+                && client.refill(held, stats, now)
+            {
                 context.outputs.push_back(Output::Client(id));
             }
         }

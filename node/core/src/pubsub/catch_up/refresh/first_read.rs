@@ -26,7 +26,7 @@ pub(crate) fn note_first_read(
     // Do not compare with the other subscribers' value if the subscribed prefix extends past the
     // topic's name into the payload. Such a prefix matches only some messages of the topic, and
     // maybe not the newest.
-    if of_names(prefix).len() > name.len() && latest.get(name).is_some() {
+    if name_prefix(prefix).len() > name.len() && latest.get(name).is_some() {
         return;
     }
     let has_read = catching_up::has_read_other(context, client, prefix, topic, topic.last());
@@ -38,39 +38,43 @@ pub(crate) fn note_first_read(
 }
 
 /// Finds the topics under `prefix` in `partitions` of which other subscribers have a value, but
-/// which a client's new subscription has not received. Notes them as missed by that client. `got`
-/// has the topics that it has received.
+/// which a client's new subscription has not received. Notes them as missed by that client.
+/// `received` has the topics that it has received.
 pub(crate) fn note_unread(
     context: &mut Context,
     client: ClientId,
     prefix: &[u8],
     partitions: &PartitionSet,
-    got: &BTreeSet<Key>,
+    received: &BTreeSet<Key>,
 ) {
-    let start = of_names(prefix);
+    let start = name_prefix(prefix);
     let latest = &context.refresh.latest;
-    let all = latest.with_prefix(start).map(|it| (it.1.partition, it.0));
+    let all = latest
+        .with_prefix(start)
+        .map(|(name, value)| (value.partition, name));
     let mut topics: Vec<_> = all.take(partitions.len()).collect();
     // If the prefix matches at least as many topics as there are `partitions`, look the topics up
     // by partition. This function runs for each page, so scanning all topics of the prefix every
     // time would be slow.
     if topics.len() == partitions.len() {
-        let of = |partition| {
+        let topics_in = |partition| {
             latest
                 .names_in(partition, start)
                 .map(move |it| (partition, it))
         };
-        topics = partitions.iter().flat_map(of).collect();
+        topics = partitions.iter().flat_map(topics_in).collect();
     }
 
     let unread = topics.into_iter().filter_map(|(partition, name)| {
         let key = (partition, Digest::of(name));
         let has_read = || {
             let subject = [name, b" "].concat();
-            catching_up::has_read_except(context, client, key.0, &subject, Some(prefix))
+            catching_up::has_read_except(context, client, partition, &subject, Some(prefix))
         };
-        let is_meant = partitions.contains(key.0) && (name == start || name.starts_with(prefix));
-        (is_meant && !got.contains(&key) && !has_read()).then_some(key)
+        let is_covered =
+            partitions.contains(partition) && (name == start || name.starts_with(prefix));
+        let is_unread = is_covered && !received.contains(&key) && !has_read();
+        is_unread.then_some(key)
     });
 
     // A watcher that got new messages during its snapshot may have any value of these topics. Note
@@ -91,7 +95,7 @@ fn note_missed(context: &mut Context, id: ClientId, key: Key, value: Option<Dige
 
 /// Converts a subscribed prefix to a prefix of topic names, by removing a trailing space if that is
 /// its only space. In a message with one frame, that space separates the name from the payload.
-fn of_names(prefix: &[u8]) -> &[u8] {
+fn name_prefix(prefix: &[u8]) -> &[u8] {
     let name = prefix.strip_suffix(b" ");
     name.filter(|it| !it.contains(&b' ')).unwrap_or(prefix)
 }

@@ -10,6 +10,13 @@ use crate::pubsub::catch_up::digest::for_each_topic;
 use crate::pubsub::context::Context;
 use crate::wire::{PartitionId, Stamp};
 
+/// Consecutive messages, and one stamp for each.
+#[derive(Default)]
+struct StampedMessages {
+    messages: Vec<u8>,
+    stamps: Vec<Stamp>,
+}
+
 /// Finds the topics under `prefix` of which subscribers have a value, but which the owner's `page`
 /// lacks. Returns deletion messages for the lost values, deletion messages for the expired values,
 /// and the names of the values that the owner has evicted. Subscribers keep evicted values.
@@ -26,14 +33,15 @@ pub(super) fn values(
     let latest = &context.refresh.latest;
     let present = names_in(page);
     let clock = context.clock_start.as_time() + context.now;
-    let [mut lost, mut expired] = [(); 2].map(|()| (Vec::new(), Vec::new()));
+    let mut lost = StampedMessages::default();
+    let mut expired = StampedMessages::default();
     let names = latest.names_in(partition, prefix);
     let mut evicted = Vec::new();
     for name in names.filter(|it| !present.contains(it)) {
         let stamp = latest.stamp_of(name).time;
-        let add = |(messages, stamps): &mut (Vec<u8>, Vec<Stamp>)| {
-            messages.extend(latest.deletion_of(name));
-            stamps.push(stamp);
+        let add = |deletions: &mut StampedMessages| {
+            deletions.messages.extend(latest.deletion_of(name));
+            deletions.stamps.push(stamp);
         };
         // Subscribers have this value from before the topic became a feed.
         if context.orders.is_feed(name) {
@@ -56,7 +64,8 @@ pub(super) fn values(
     }
 
     // Give each deletion the stamp of the deleted value, so that any later message still wins.
-    let [lost, expired] = [lost, expired].map(|it| topics(partition, it.0).stamped(it.1.iter()));
+    let [lost, expired] =
+        [lost, expired].map(|it| topics(partition, it.messages).stamped(it.stamps.iter()));
     ([lost, expired.into_notices()], evicted)
 }
 
@@ -72,9 +81,9 @@ pub(super) fn deletions(
         .refresh
         .waiting
         .iter()
-        .filter(|it| it.1.partitions.contains(partition))
-        .filter_map(|it| context.clients.get(*it.0))
-        .flat_map(|it| it.queue().missed.deletions_in(partition));
+        .filter(|(_, waiting)| waiting.partitions.contains(partition))
+        .filter_map(|(id, _)| context.clients.get(*id))
+        .flat_map(|client| client.queue().missed.deletions_in(partition));
     let mut present = None;
     let mut messages = Vec::new();
     for deletion in BTreeSet::from_iter(missed) {

@@ -61,13 +61,13 @@ impl Subscriptions {
     }
 
     /// Ends a client's subscription. If `prefix` names a group, this node may stay subscribed for a
-    /// while, so that the group misses nothing if a client returns. `most` limits how many groups
+    /// while, so that the group misses nothing if a client returns. `limit` limits how many groups
     /// may wait like that.
     pub(super) fn end(
         &mut self,
         context: &mut Context,
         client: ClientId,
-        most: usize,
+        limit: usize,
         prefix: &[u8],
         how: Departure,
     ) {
@@ -77,12 +77,14 @@ impl Subscriptions {
         self.gaps.note_gone(client, prefix);
         self.founders.remove(&(client, prefix.into()));
         let had_credit = self.absent.set_credit(client, prefix, false);
-        let stays =
-            self.absent.outlives(prefix, how, had_credit) && self.absent.has_room_for(prefix, most);
+        let stays = self.absent.outlives(prefix, how, had_credit)
+            && self.absent.has_room_for(prefix, limit);
         if had_credit && !stays {
             self.note_expired(context, prefix);
         }
-        if !(stays && self.absent.begin(prefix, how, had_credit)) {
+        // A group that begins to wait takes over the client's subscription.
+        let begins_waiting = stays && self.absent.begin(prefix, how, had_credit);
+        if !begins_waiting {
             self.release(context, prefix);
         }
         self.update_marks(context, prefix);
@@ -195,7 +197,7 @@ impl Subscriptions {
         }
         for (client, name) in self
             .gaps
-            .take_untold(&context.nodes, self.absent.with_credit())
+            .take_unnotified(&context.nodes, self.absent.with_credit())
         {
             if self.interest.is_ready(&name) {
                 let missed = Inner::Missed(client, name.into());
@@ -244,7 +246,7 @@ impl Subscriptions {
 /// How many groups may wait at this node for absent clients, as the limit applies when `client`
 /// leaves its group. A restricted client gets half of the normal limit, so that room is left for
 /// the groups of other clients.
-pub(super) fn most_absent(context: &Context, client: ClientId) -> usize {
+pub(super) fn absent_limit(context: &Context, client: ClientId) -> usize {
     match context.clients.get(client) {
         Some(state) if state.share().is_some() => MOST_ABSENT / 2,
         _ => MOST_ABSENT,

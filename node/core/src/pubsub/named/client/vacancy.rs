@@ -3,7 +3,7 @@
 //! The oldest connection goes first. A younger one lacks earlier messages, and the other nodes
 //! would skip these as soon as it reports later ones.
 
-use super::{NamedClient, Other, is_out, is_reachable};
+use super::{NamedClient, OtherNode, is_reachable, is_ruled_out};
 use crate::mesh::{Instance, Time};
 use crate::pubsub::context::Context;
 use crate::pubsub::timers::{SAME_CONNECT_TIME, TAKEOVER_ANSWER_TIMEOUT, TAKEOVER_PRECEDENCE};
@@ -57,47 +57,50 @@ impl NamedClient {
             since: now,
             informed_since: None,
         });
-        vacancy.informed_since = is_informed.then(|| vacancy.informed_since.unwrap_or(now));
+        if is_informed {
+            vacancy.informed_since.get_or_insert(now);
+        } else {
+            vacancy.informed_since = None;
+        }
         let has_turn = vacancy
             .informed_since
             .is_some_and(|since| is_first || now >= since + TAKEOVER_PRECEDENCE);
         let is_overdue = now >= vacancy.since + TAKEOVER_ANSWER_TIMEOUT;
 
-        (has_turn && !self.is_silent || is_overdue)
-            && !self.is_leaving
-            && !self.is_too_new(context)
-            && !context.has_stood_still()
+        let is_due = (has_turn && !self.is_silent) || is_overdue;
+        is_due && !self.is_leaving && !self.is_too_new(context) && !context.has_stood_still()
     }
 
     /// Whether this node keeps delivering, although `from`, whose connection has this `age`,
     /// reports a higher `claim` to the same term. A node that starts alone makes such a claim,
     /// before the other nodes send it the client's messages.
     pub(super) fn wins_tie(&self, claim: Tenure, from: Instance, age: Age) -> bool {
-        let is_younger = claim.node.is_some_and(|node| {
-            if node == from {
-                age == Age::Younger
-            } else {
-                (self.others.get(&node)).is_some_and(|it| it.age == Age::Younger)
-            }
-        });
+        let is_younger = match claim.node {
+            Some(node) if node == from => age == Age::Younger,
+            Some(node) => self
+                .others
+                .get(&node)
+                .is_some_and(|other| other.age == Age::Younger),
+            None => false,
+        };
         let is_tie = claim > self.tenure && claim.term == self.tenure.term;
         is_tie && is_younger && !self.is_leaving && !self.is_silent
     }
 
-    fn rivals(&self, context: &Context) -> impl Iterator<Item = (&Instance, &Other)> {
+    fn rivals(&self, context: &Context) -> impl Iterator<Item = (&Instance, &OtherNode)> {
         self.others
             .iter()
             .filter(|(node, _)| is_reachable(context, **node))
     }
 
-    /// A new connection waits for each one that may be older, also at a silent node: after a cut,
-    /// the client can return before the links do.
+    /// Whether this connection is new, and must wait for another one that may be older. That
+    /// includes connections at silent nodes: after a cut, the client can return before the links.
     fn is_too_new(&self, context: &Context) -> bool {
         context.now < self.since + TAKEOVER_ANSWER_TIMEOUT
             && self.others.iter().any(|(node, other)| {
                 let may_be_older = !other.has_answered || other.age == Age::Older;
                 let peer = context.peers.by_instance(*node);
-                may_be_older && peer.is_some_and(|it| !is_out(it))
+                may_be_older && peer.is_some_and(|it| !is_ruled_out(it))
             })
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Terms {
     has_tenure: bool,
     /// The number of the term (period of delivery by this node) that the client was told has begun.
     /// `None` once the client was told that it has ended.
-    told: Option<u64>,
+    announced: Option<u64>,
 }
 
 impl Progress {
@@ -42,7 +42,8 @@ impl Progress {
     /// Ends the period in which this node delivers to the client. Returns whether the client must
     /// be told of the end, because it was told of the start.
     pub(crate) fn end_term(&mut self) -> bool {
-        std::mem::take(&mut self.terms.has_tenure) && self.terms.told.is_some()
+        let had_tenure = std::mem::take(&mut self.terms.has_tenure);
+        had_tenure && self.terms.announced.is_some()
     }
 
     /// Takes the notice that is due to the client, if any: `Some(Some(number))` if this node has
@@ -51,6 +52,10 @@ impl Progress {
     pub(crate) fn take_term(&mut self, first: Option<u64>) -> Option<Option<u64>> {
         let is_open = self.terms.has_tenure || self.is_only_here(first);
         let open = is_open.then_some(self.terms.number);
-        (std::mem::replace(&mut self.terms.told, open) != open).then_some(open)
+        if self.terms.announced == open {
+            return None;
+        }
+        self.terms.announced = open;
+        Some(open)
     }
 }

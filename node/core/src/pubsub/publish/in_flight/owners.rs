@@ -58,7 +58,7 @@ impl InFlight {
         let is_stuck = self.outbox.target(stream) != Some(desired.owner)
             && self.outbox.is_reached(stream)
             && mesh.current().any(|it| !mesh.is_awaited(it));
-        let gone = |target| is_stuck || target != me && !peers.is_usable(target, mesh);
+        let gone = |target| is_stuck || (target != me && !peers.is_usable(target, mesh));
         let waited = &mut context.stats.move_times;
         let moved = self
             .outbox
@@ -73,13 +73,13 @@ impl InFlight {
     /// reported as done. Also invalidates the cached owners, because `node` may now own further
     /// partitions.
     pub(crate) fn handle_session(&mut self, node: Instance) {
-        self.give_again(node);
+        self.resend_to(node);
         self.ring_version += 1;
     }
 
     /// Schedules a resend of all records that `owner` has not reported as done, because the records
     /// or the reports may have been lost.
-    pub(crate) fn give_again(&mut self, owner: Instance) {
+    pub(crate) fn resend_to(&mut self, owner: Instance) {
         let waiting = self.outbox.assigned_to(owner).into_iter();
         self.due.extend(waiting.map(|record| (owner, record)));
     }

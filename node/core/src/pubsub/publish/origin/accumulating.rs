@@ -88,10 +88,9 @@ impl Origin {
         owner: &mut Owner,
         receiver: &mut Receiver,
     ) {
-        let due = self
-            .accumulators
-            .iter()
-            .filter(|(id, it)| has_room(context, **id, it) || is_late(context, it));
+        let due = self.accumulators.iter().filter(|(id, accumulator)| {
+            has_room(context, **id, accumulator) || is_late(context, accumulator)
+        });
         for client in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             if let Some(accumulator) = self.accumulators.remove(&client) {
                 self.fill_window(context, owner, receiver, client, accumulator);
@@ -113,8 +112,9 @@ impl Origin {
         // If the oldest message has waited its maximum time and only few bytes have collected, send
         // them all and stop holding messages back. Larger records only save processor time, which
         // is no bottleneck at such a low rate.
-        let ends = is_late(context, &accumulator) && accumulator.cost() < window(context);
-        while ends || is_late(context, &accumulator) || has_room(context, client, &accumulator) {
+        let sends_all = is_late(context, &accumulator) && accumulator.cost() < window(context);
+        while sends_all || is_late(context, &accumulator) || has_room(context, client, &accumulator)
+        {
             let Some(bucket) = accumulator.take_oldest() else {
                 return;
             };
@@ -213,7 +213,7 @@ impl Origin {
                     range: run.range,
                     stamp: None,
                 };
-                self.give(context, owner, receiver, target, record, assigned.stamp);
+                self.send_to_owner(context, owner, receiver, target, record, assigned.stamp);
             }
         }
 
@@ -237,8 +237,8 @@ fn is_late(context: &Context, accumulator: &Accumulator) -> bool {
 }
 
 fn bytes_in(spans: &[Span]) -> usize {
-    let ends = spans.first().zip(spans.last());
-    ends.map_or(0, |(first, last)| {
-        (first.range().start..last.range().end).len()
-    })
+    match (spans.first(), spans.last()) {
+        (Some(first), Some(last)) => (first.range().start..last.range().end).len(),
+        _ => 0,
+    }
 }

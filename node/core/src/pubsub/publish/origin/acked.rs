@@ -63,8 +63,8 @@ impl Origin {
         context.clients.matcher.trim();
         let mut groups = self.groups.queues_of(&context.nodes, &topic);
         let is_value = Self::stream_of(context, &topic).is_values();
-        let value_of = if is_value { &groups[..] } else { &[] };
-        let is_stored = match self.admit(context, client, &topic, rest.len(), value_of) {
+        let value_groups = if is_value { &groups[..] } else { &[] };
+        let is_stored = match self.admit(context, client, &topic, rest.len(), value_groups) {
             Ok(is_stored) => is_stored,
             Err(why) => {
                 let refusal = Output::Inner(Inner::Unpublished { client, id, why });
@@ -119,21 +119,22 @@ impl Origin {
         }
     }
 
-    /// Refuses a message with `bytes` after its topic, or tells whether an edge's outbox takes it.
-    /// For a last value, `value_of` lists the groups that match its topic.
+    /// Checks a message that has `bytes` after its topic. Returns whether an edge stores it in its
+    /// outbox, or why it is refused.
+    /// For a last value, `value_groups` lists the groups that match its topic.
     fn admit(
         &mut self,
         context: &mut Context,
         client: ClientId,
         topic: &[u8],
         bytes: usize,
-        value_of: &[Bytes],
+        value_groups: &[Bytes],
     ) -> Result<bool, PublishError> {
         match self.refusal(context, topic, bytes) {
             Some(why) => Err(why),
             None => self
                 .storing
-                .takes(client, topic, topic.len() + bytes, value_of),
+                .should_store(client, topic, topic.len() + bytes, value_groups),
         }
     }
 
@@ -154,7 +155,7 @@ impl Origin {
     ) -> Option<PublishError> {
         let partition = context.partitions.of_topic(topic);
         if context.clients.is_withdrawn()
-            || self.refuses_values && Self::stream_of(context, topic).is_values()
+            || (self.refuses_values && Self::stream_of(context, topic).is_values())
         {
             Some(PublishError::Leaving)
         } else if context.now < self.stale_until && Self::stream_of(context, topic).is_values() {
@@ -232,7 +233,7 @@ impl Origin {
         self.in_flight.acked.wait_for(receipt, awaited);
         if let Some(target) = assigned.to {
             let record = Buffered::whole(context.me, assigned.header, bytes);
-            self.give(context, owner, receiver, target, record, assigned.stamp);
+            self.send_to_owner(context, owner, receiver, target, record, assigned.stamp);
         }
         receipt
     }

@@ -23,7 +23,7 @@ pub(crate) enum Waiting {
     Acked(ClientId, Acked),
     /// A batch that an origin has sent here because this node owns its topics, with the stamps of
     /// its records.
-    Given(Batch, Vec<Stamp>),
+    Forwarded(Batch, Vec<Stamp>),
 }
 
 impl Waiting {
@@ -32,7 +32,7 @@ impl Waiting {
         let content = match self {
             Self::Published(_, chunk, _) => chunk.len(),
             Self::Acked(_, acked) => acked.id.len() + acked.topic.len() + acked.rest.len(),
-            Self::Given(..) => 0,
+            Self::Forwarded(..) => 0,
         };
         size_of::<Self>() + content
     }
@@ -61,7 +61,7 @@ impl Backlog {
             .iter()
             .filter_map(|waiting| match waiting {
                 Waiting::Published(client, ..) | Waiting::Acked(client, _) => Some(*client),
-                Waiting::Given(..) => None,
+                Waiting::Forwarded(..) => None,
             })
             .collect()
     }
@@ -103,7 +103,7 @@ impl Origin {
                 Waiting::Acked(client, acked) => {
                     self.handle_acked_publish(context, owner, receiver, client, acked);
                 }
-                Waiting::Given(batch, stamps) => {
+                Waiting::Forwarded(batch, stamps) => {
                     // Ignore the error of a malformed batch. It normally closes the link that
                     // brought the batch, but this batch was held back here, and has already been
                     // acked.

@@ -58,7 +58,7 @@ impl Origin {
         let assigned = self.in_flight.assign(context, new);
         if let Some(target) = assigned.to {
             let record = Buffered::whole(context.me, assigned.header, &body);
-            self.give(context, owner, receiver, target, record, assigned.stamp);
+            self.send_to_owner(context, owner, receiver, target, record, assigned.stamp);
         }
         self.end_buffer(context, owner, receiver, &body);
         true

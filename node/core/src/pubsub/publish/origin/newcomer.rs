@@ -48,7 +48,7 @@ impl Newcomer {
 
     /// Whether a new message must be held. It also waits behind earlier ones, to keep the order.
     pub(super) fn holds(&self, context: &Context) -> bool {
-        self.is_new && context.mesh.needs_replica() || !self.held.is_empty()
+        (self.is_new && context.mesh.needs_replica()) || !self.held.is_empty()
     }
 
     pub(super) fn hold(&mut self, context: &mut Context, message: Held) {
@@ -82,9 +82,12 @@ impl Held {
 
 impl Origin {
     /// Sends the held messages to their groups, once this node `has_met_mesh` or may ack alone.
-    /// Until then, forgets those whose publishers no longer wait. A drain waits for none.
+    /// Until then, forgets those whose publishers no longer wait. During a drain, the held
+    /// messages fail at once.
     pub(crate) fn release_held(&mut self, context: &mut Context, has_met_mesh: bool) {
-        self.newcomer.is_new &= !has_met_mesh;
+        if has_met_mesh {
+            self.newcomer.is_new = false;
+        }
         let may_ack = !self.newcomer.is_new || !context.mesh.needs_replica();
         let mut resumed = Vec::new();
         for message in std::mem::take(&mut self.newcomer.held) {

@@ -9,8 +9,8 @@ use crate::settings::QueuePolicy;
 
 /// Names the publisher in those of its messages for which it may be slowed.
 ///
-/// A PUB socket that is not read drops messages in silence, also for other subscribers, and so does
-/// an edge. So they wait only where an ordinary subscriber would make them wait.
+/// A PUB socket that is not read silently drops messages, also those for other subscribers. So does
+/// an edge. These publishers are therefore slowed only if an ordinary subscriber would slow them.
 pub(super) fn name_publisher(context: &mut Context, client: ClientId, messages: &mut [Grouped]) {
     let can_wait = !context.slow_links.is_lossy(client) && !client.is_internal();
     for message in messages {
@@ -32,7 +32,7 @@ fn is_blocking(context: &mut Context, message: &Grouped) -> bool {
         }
         let policy = peers
             .get(*slot)
-            .and_then(|it| it.traffic.told.policy_of(topic));
-        policy.is_some_and(|it| it.1.when_full == QueuePolicy::Block)
+            .and_then(|it| it.traffic.reports.policy_of(topic));
+        policy.is_some_and(|(_, policy)| policy.when_full == QueuePolicy::Block)
     })
 }

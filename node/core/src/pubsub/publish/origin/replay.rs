@@ -28,7 +28,7 @@ const ALLOCATION_BYTES: usize = 32;
 pub(crate) struct Replay {
     /// Whether this node has known all groups at some time since its start.
     is_over: bool,
-    messages: VecDeque<Copied>,
+    messages: VecDeque<MessageCopy>,
     bytes: usize,
     /// The peers of which some groups, or all, are known to be new. These get no earlier messages.
     peers: BTreeMap<Instance, Acquaintance>,
@@ -42,7 +42,7 @@ pub(crate) struct Replay {
 }
 
 #[derive(Debug)]
-struct Copied {
+struct MessageCopy {
     topic: Box<[u8]>,
     body: Bytes,
     /// The queues that have got the message.
@@ -51,7 +51,7 @@ struct Copied {
     is_counted: bool,
 }
 
-impl Copied {
+impl MessageCopy {
     fn cost(&self) -> usize {
         let queues = size_of_val(&self.queues[..]);
         size_of::<Self>() + 3 * ALLOCATION_BYTES + self.topic.len() + self.body.len() + queues
@@ -59,11 +59,11 @@ impl Copied {
 
     /// Whether the group of `queue` has got the message, under any of its prefixes.
     fn has_reached(&self, queue: &[u8]) -> bool {
-        let group = parts(queue).map(|it| it.0);
+        let group = parts(queue).map(|(group, _)| group);
         self.queues
             .iter()
             .filter_map(|it| parts(it))
-            .any(|it| Some(it.0) == group)
+            .any(|(reached, _)| Some(reached) == group)
     }
 }
 
@@ -167,7 +167,7 @@ impl Origin {
         if self.replay.is_over {
             return;
         }
-        let message = Copied {
+        let message = MessageCopy {
             topic: topic.into(),
             body: compact(body),
             queues: queues.to_vec(),

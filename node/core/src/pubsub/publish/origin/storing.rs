@@ -51,31 +51,31 @@ impl Storing {
     /// Notes an acked message without a receiver.
     pub(super) fn note_unreceived(&mut self, topic: &[u8], now: Time) {
         let is_forbidden = self.allowed.as_ref().is_some_and(|it| !it.covers(topic));
-        let all = if is_forbidden && !self.local.covers(topic) {
+        let unreceived = if is_forbidden && !self.local.covers(topic) {
             &mut self.forbidden
         } else {
             &mut self.unwanted
         };
-        *all = Some(Unreceived {
-            messages: 1 + all.as_ref().map_or(0, |it| it.messages),
+        *unreceived = Some(Unreceived {
+            messages: 1 + unreceived.as_ref().map_or(0, |it| it.messages),
             topic: Bytes::copy_from_slice(&topic[..text::boundary(topic, SHOWN_BYTES)]),
             at: now,
         });
     }
 
     /// Decides whether an edge stores a message in its outbox for the hub. Fails if the outbox is
-    /// full and set to refuse messages. For a last value, `value_of` lists the groups that match
-    /// its topic, because one of them may already collect it for the hub.
-    pub(super) fn takes(
+    /// full and set to refuse messages. For a last value, `value_groups` lists the groups that
+    /// match its topic, because one of them may already collect it for the hub.
+    pub(super) fn should_store(
         &mut self,
         client: ClientId,
         topic: &[u8],
         bytes: usize,
-        value_of: &[Bytes],
+        value_groups: &[Bytes],
     ) -> Result<bool, PublishError> {
         if client.is_internal()
             || self.local.covers(topic)
-            || value_of.iter().any(|it| groups::is_nameless(it))
+            || value_groups.iter().any(|it| groups::is_nameless(it))
         {
             return Ok(false);
         }
@@ -86,11 +86,15 @@ impl Storing {
             return Ok(false);
         }
 
-        self.overflowed += u64::from(self.is_full);
-        if self.is_full && self.refuses {
+        if !self.is_full {
+            return Ok(true);
+        }
+
+        self.overflowed += 1;
+        if self.refuses {
             Err(PublishError::OutboxFull)
         } else {
-            Ok(!self.is_full)
+            Ok(false)
         }
     }
 }

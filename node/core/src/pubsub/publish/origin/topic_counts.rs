@@ -79,7 +79,8 @@ impl TopicCounts {
         let mut sum = Amount::default();
         let longest = self.longest();
         self.topics.retain(|topic, amount| {
-            let matches = prefixes.covers(topic) || topic.len() == longest && new.overlaps(topic);
+            let may_be_truncated = topic.len() == longest;
+            let matches = prefixes.covers(topic) || (may_be_truncated && new.overlaps(topic));
             if matches {
                 sum.add(amount.messages, amount.bytes as usize);
             }

@@ -80,7 +80,8 @@ impl Unheard {
         let is_counting = is_cut_off || !self.acked.is_empty();
         let mut missed = Amount::default();
         let has_baseline = self.version.is_some();
-        if is_counting && self.version.replace(nodes.changes()) != self.version {
+        if is_counting && self.version != Some(nodes.changes()) {
+            self.version = Some(nodes.changes());
             let groups = BTreeSet::from_iter(nodes.beginning_with(GROUP));
             let (own, unheard): (Vec<_>, Vec<_>) = groups
                 .difference(&self.known)
@@ -93,10 +94,13 @@ impl Unheard {
 
             let prefixes = unheard
                 .into_iter()
-                .filter_map(|it| Some(Bytes::copy_from_slice(parts(it)?.1)))
+                .filter_map(|name| parts(name))
+                .map(|(_, prefix)| Bytes::copy_from_slice(prefix))
                 .collect();
             missed = self.acked.take(&prefixes, &prefixes);
-            self.stored.take_if(|_| missed.messages > 0);
+            if missed.messages > 0 {
+                self.stored = None;
+            }
 
             // Keep groups in `known` even if they seem to have gone, and clear the set only if it
             // grows too large. A restarted node learns of the groups on its disk late, and must not
@@ -110,7 +114,9 @@ impl Unheard {
         if !is_cut_off && has_met_all {
             let has_ended = |it: &Instance| !mesh.is_live(*it) && !mesh.is_cut_off_from(*it);
             let is_unknown = self.had_hidden_group || self.unaware_peers.iter().any(has_ended);
-            missed.add(is_unknown.into(), 0);
+            if is_unknown {
+                missed.add(1, 0);
+            }
             self.unaware_peers.retain(|it| mesh.is_cut_off_from(*it));
             *self = Self {
                 unaware_peers: std::mem::take(&mut self.unaware_peers),

@@ -72,11 +72,11 @@ impl Members {
             Message::Overfull
         } else if due.take_pause() {
             blocked.pause_for(instance)
-        } else if let Some(it) = peer.traffic.flush.take_confirmation(&peer.traffic.outgoing) {
-            it
+        } else if let Some(flushed) = peer.traffic.flush.take_confirmation(&peer.traffic.outgoing) {
+            flushed
         } else {
             let rules = context.clients.matcher.rules();
-            peer.traffic.told.take_due(rules)?
+            peer.traffic.reports.take_due(rules)?
         };
         Some((message, OnAck::Other))
     }

@@ -11,10 +11,10 @@ impl Client {
     /// stops delivering to it. Returns `None` if none is due, or if the client does not subscribe
     /// to that topic. The message bypasses the client's queue, where it could be dropped.
     pub(super) fn take_mark(&mut self, stats: &mut Stats) -> Option<Taken> {
-        let progress = self
-            .progress
-            .as_mut()
-            .filter(|_| self.subscribed.wants_terms())?;
+        if !self.subscribed.wants_terms() {
+            return None;
+        }
+        let progress = self.progress.as_mut()?;
         let segment = system::term(progress.take_term(self.queue.first())?);
         stats.matched_messages += 1;
         self.count_taken(&segment, stats);
@@ -149,9 +149,11 @@ impl Client {
 
         let mut note_delivered = |popped: Popped| {
             self.read_at = now;
-            let (messages, bytes) = popped.what.size();
+            let (messages, bytes) = popped.content.size();
             stats.deliver_elsewhere(messages, bytes);
-            freed.extend(popped.freed.then_some(popped.lane));
+            if popped.freed {
+                freed.push(popped.lane);
+            }
         };
         while let Some(first) = self.queue.first()
             && (progress.is_over() || progress.is_received(first))

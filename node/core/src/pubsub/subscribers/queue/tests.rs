@@ -45,7 +45,7 @@ fn filled(policy: QueuePolicy) -> (Queue, Vec<Pushed>) {
 /// Empties the queue. Returns the first byte of each segment, and `-n` for each report of `n`
 /// dropped messages.
 fn drained(queue: &mut Queue) -> Vec<i64> {
-    let number = |popped: Popped| match popped.what {
+    let number = |popped: Popped| match popped.content {
         Waiting::Messages(held) => held.take().bytes[0].into(),
         Waiting::Gap(messages) => -(messages as i64),
     };
