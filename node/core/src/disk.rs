@@ -366,7 +366,7 @@ impl Rows {
         self.queues
             .values()
             .flat_map(|it| &it.tasks)
-            .filter(|it| it.1.is_some())
+            .filter(|(_, row)| row.is_some())
             .count()
     }
 
@@ -443,7 +443,9 @@ impl Rows {
     /// Whether these changes write any task or last value to the disk, rather than only erase data.
     pub(crate) fn has_new_data(&self) -> bool {
         let mut topics = self.partitions.values().flat_map(|it| it.topics.values());
-        self.tasks() > 0 || topics.any(|it| it.entries.iter().any(|it| it.1.message.is_some()))
+        let has_message =
+            |topic: &TopicRows| topic.entries.iter().any(|(_, row)| row.message.is_some());
+        self.tasks() > 0 || topics.any(has_message)
     }
 
     pub(crate) fn next_sequence(&mut self) -> u64 {
@@ -480,7 +482,8 @@ impl Clocks {
 
 impl RecentIds {
     pub(crate) fn len(&self) -> usize {
-        self.values.len() + self.queues.iter().map(|it| it.1.len()).sum::<usize>()
+        let of_queues: usize = self.queues.iter().map(|(_, ids)| ids.len()).sum();
+        self.values.len() + of_queues
     }
 }
 

@@ -167,13 +167,15 @@ impl Edges {
     }
 
     pub(crate) fn fetch_values(&mut self, base: &mut Base, prefix: &[u8]) -> bool {
-        !self.with_role(base, |role, context| match role {
-            Role::Hub(_) => false,
-            Role::Edge(edge) => !edge.fetch_values(prefix, context.now),
-        })
+        let at_edge = self.with_role(base, |role, context| match role {
+            Role::Hub(_) => None,
+            Role::Edge(edge) => Some(edge.fetch_values(prefix, context.now)),
+        });
+        // Only an edge can lack values.
+        at_edge.unwrap_or(true)
     }
 
-    /// Whether a worker at this draining edge node may still have unfinished tasks from the hub.
+    /// How many workers at this draining edge node may still have unfinished tasks from the hub.
     pub(crate) fn jobs_of_hub(&self) -> usize {
         self.edge().map_or(0, |it| it.proxies().with_jobs())
     }
@@ -331,7 +333,7 @@ impl Edges {
 
     pub(crate) fn is_unread_edge(&self, client: ClientId) -> bool {
         let unwritten = self.0.as_ref().and_then(|it| it.common.unwritten(client));
-        unwritten >= Some(MAX_UNWRITTEN) && self.edge().is_none()
+        unwritten.is_some_and(|bytes| bytes >= MAX_UNWRITTEN) && !self.is_edge()
     }
 
     /// The memory of the uplinks, if this node belongs to a hub.

@@ -41,14 +41,14 @@ use crate::wire::{Carried, Trailing};
 pub(crate) struct Disk {
     storage: Option<Box<Storage>>,
     horizon: Horizon,
-    peers: BTreeMap<Instance, Told>,
+    peers: BTreeMap<Instance, PeerState>,
     /// The disk is nearly full, so peers move no backlog here.
     is_short: bool,
 }
 
-/// How much a peer has been told about this node's disk in the current session.
+/// What a peer has been sent about this node's disk in the current session.
 #[derive(Debug, Default)]
-struct Told {
+struct PeerState {
     due: Due,
     /// The version of this node's record of forgotten finished ids (`Horizon::version`) that the
     /// peer was last sent. The next `DiskNews` has only the later changes.
@@ -158,7 +158,8 @@ impl Disk {
     ) {
         let held_bytes = || (patterns.queues.held_bytes() + patterns.values.stats().bytes) as u64;
         let is_short = shortage::is_near(room_bytes, free_bytes, held_bytes);
-        if std::mem::replace(&mut self.is_short, is_short) != is_short {
+        if self.is_short != is_short {
+            self.is_short = is_short;
             self.announce(context, patterns);
         }
     }
@@ -196,7 +197,7 @@ impl Disk {
                 .note_forgotten(Scope::of_partition(partition), age, now);
         }
 
-        if self.horizon.take_news(now) {
+        if self.horizon.take_announcement_due(now) {
             self.announce(context, patterns);
         }
         for peer in self.horizon.take_clock_due(&context.mesh, now) {
@@ -296,12 +297,10 @@ impl Disk {
     /// Schedules another `DiskStatus` for `peer`, to keep the shared clock in step. Leaves out the
     /// `DiskNews` that usually precedes it, because that message grows with the mesh.
     fn repeat_status(&mut self, context: &mut Context, peer: Instance) {
-        if let Some(told) = self
-            .peers
-            .get_mut(&peer)
-            .filter(|it| it.due == Due::Nothing)
+        if let Some(state) = self.peers.get_mut(&peer)
+            && state.due == Due::Nothing
         {
-            told.due = Due::Status;
+            state.due = Due::Status;
             context.outputs.push_back(Output::Link(peer));
         }
     }
@@ -342,28 +341,32 @@ impl Disk {
         absences: &Absences,
         peer: Instance,
     ) -> Option<Carried> {
-        let told = self.peers.get_mut(&peer)?;
-        if told.due == Due::Nothing {
+        let state = self.peers.get_mut(&peer)?;
+        if state.due == Due::Nothing {
             return None;
         }
         let Patterns { queues, values, .. } = patterns;
-        if told.due == Due::News {
-            told.due = Due::Status;
+        if state.due == Due::News {
+            state.due = Due::Status;
             let storage = self.storage.as_ref();
             let wall = values.wall(context.now);
             let is_behind = storage.is_some_and(|it| it.is_clock_behind(wall, context.now));
             return Some(Carried::Mesh(Message::DiskNews(Box::new(DiskNews {
-                horizons: self.horizon.tell(&mut told.version),
+                horizons: self.horizon.changes_since(&mut state.version),
                 floor_ms: self.horizon.floor_ms(),
                 wall_ms: (!is_behind).then_some(millis(wall)),
                 held_bytes: (queues.held_bytes() + values.stats().bytes) as u64,
                 lacks_room: self.lacks_room(),
                 history: absences.news(),
-                is_short: Trailing(Vec::from_iter(self.is_short.then_some(true))),
+                is_short: Trailing(if self.is_short {
+                    vec![true]
+                } else {
+                    Vec::new()
+                }),
             }))));
         }
 
-        told.due = Due::Nothing;
+        state.due = Due::Nothing;
         let (mesh_ms, forgotten_ms) = self.horizon.times(context.now);
         let status = DiskStatus {
             has_disk: self.storage.is_some(),

@@ -124,7 +124,7 @@ pub struct LastValues {
     endings: Endings,
     /// Limits how much background work, such as expiring topics, is done before the node serves its
     /// clients again.
-    chores: Budget,
+    background_budget: Budget,
     /// The partitions whose changes did not fit into the current disk batch, although a publisher
     /// or a peer waits for them to be written.
     lagging: PartitionSet,
@@ -171,7 +171,7 @@ impl LastValues {
             readings: Readings::default(),
             windows: BTreeMap::new(),
             endings: Endings::default(),
-            chores: Budget::default(),
+            background_budget: Budget::default(),
             lagging: PartitionSet::default(),
             progress_reports: 0,
             is_restoring: false,
@@ -220,9 +220,11 @@ impl LastValues {
         self.wake_reads();
         self.send_copies();
         self.owner.flush(&mut self.context, &self.copies);
-        let restored = || self.copies.values_mut().take_restored();
-        let output = self.context.poll_output().or_else(restored);
-        output.or_else(|| self.room.poll_output(&self.copies))
+
+        self.context
+            .poll_output()
+            .or_else(|| self.copies.values_mut().take_restored())
+            .or_else(|| self.room.poll_output(&self.copies))
     }
 
     /// When to call [`LastValues::handle_timeout`], if ever.
@@ -231,7 +233,7 @@ impl LastValues {
             .into_iter()
             .chain(self.claims.next_deadline())
             .chain(self.fetches.next_deadline())
-            .chain(self.chores.next_deadline())
+            .chain(self.background_budget.next_deadline())
             .min()
     }
 
@@ -240,15 +242,16 @@ impl LastValues {
         self.send_copies();
         // Send urgent messages before this node's ack as a replica. They say which records it has
         // refused, and without them the owner would take the ack to mean that all are stored.
-        let short = self
-            .context
-            .take_urgent(peer)
-            .or_else(|| self.replicas.take_ack(peer));
-        short.or_else(|| {
-            let message = self.context.take_message(peer)?;
-            self.owner.note_taken(peer, self.context.now);
-            Some(message)
-        })
+        if let Some(message) = self.context.take_urgent(peer) {
+            return Some(message);
+        }
+        if let Some(ack) = self.replicas.take_ack(peer) {
+            return Some(ack);
+        }
+
+        let message = self.context.take_message(peer)?;
+        self.owner.note_taken(peer, self.context.now);
+        Some(message)
     }
 
     pub(crate) fn note_barrier(&mut self, to: Instance) {
@@ -328,7 +331,7 @@ impl LastValues {
 
     /// The ring or the live nodes have changed. `before` has the peers that were alive until now.
     fn handle_members(&mut self, before: &HashSet<Instance>) {
-        let is_new = !self.context.mesh.live().is_subset(before);
+        let has_new_peers = !self.context.mesh.live().is_subset(before);
         let was_alone = before.is_empty();
         self.owner.retain_live(&self.context);
         self.replicas.retain_live(&mut self.context);
@@ -342,7 +345,7 @@ impl LastValues {
 
         let at = self.context.now + OFFER_DELAY;
         self.offers.check_all_at(self.copies.partitions(), at);
-        if is_new {
+        if has_new_peers {
             // Restart this node's claim, so that it also asks the new peers for their values.
             self.claims.cancel();
             if was_alone {

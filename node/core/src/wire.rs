@@ -291,7 +291,8 @@ fn decode_within<const LIMIT: usize>(bytes: &[u8], second: Frame) -> Result<Head
     // Decode the frame, and ignore any bytes that are left over. A later release may append fields
     // to its `Hello`, and this node must still be able to read the protocol version in it.
     let read = bincode::decode_from_slice_with_context(bytes, config::<LIMIT>(), second);
-    Ok(read.map_err(body::error)?.0)
+    let (head, _) = read.map_err(body::error)?;
+    Ok(head)
 }
 
 /// Decodes a message that arrived from a node.
@@ -351,11 +352,13 @@ fn attach(message: Message, second: Frame) -> Result<Message, WireError> {
 /// The content of a link message's second frame, if it has one. The ZMTP frame header is skipped:
 /// it has 2 or 9 bytes, depending on its flags.
 fn second_frame(chunk: &Bytes, span: &Span) -> Frame {
+    if span.frames != 2 {
+        return None;
+    }
     let header = span.topic_end as usize;
-    (span.frames == 2).then(|| {
-        let long = chunk[header] & 2 != 0;
-        chunk.slice(header + if long { 9 } else { 2 }..span.end as usize)
-    })
+    let is_long = chunk[header] & 2 != 0;
+    let start = header + if is_long { 9 } else { 2 };
+    Some(chunk.slice(start..span.end as usize))
 }
 
 /// The bincode configuration of links. It has fixed-width numbers, which are fast for records, the

@@ -95,11 +95,12 @@ impl Ids {
     pub(crate) fn from(&self, (origin, number): Id) -> impl Iterator<Item = OriginRange> {
         let (Ok(index) | Err(index)) = self.find(origin);
         self.origins[index..].iter().flat_map(move |of_origin| {
-            let ranges = of_origin.ranges.from(if of_origin.origin == origin {
+            let start = if of_origin.origin == origin {
                 number
             } else {
                 0
-            });
+            };
+            let ranges = of_origin.ranges.from(start);
             ranges.map(|(first, last)| OriginRange {
                 origin: of_origin.origin,
                 numbers: first..=last,
@@ -110,20 +111,21 @@ impl Ids {
 
     /// The highest id of each origin.
     pub(crate) fn highest(&self) -> impl Iterator<Item = Id> {
-        self.origins
-            .iter()
-            .filter_map(|it| Some((it.origin, it.ranges.iter().next_back()?.1)))
+        self.origins.iter().filter_map(|of_origin| {
+            let (_, last) = of_origin.ranges.iter().next_back()?;
+            Some((of_origin.origin, last))
+        })
     }
 
     /// Removes all ids of each origin whose latest timestamp from [`Self::insert`] is `until` or
-    /// earlier. Origins for which `stays` returns `true` are spared.
+    /// earlier. Origins for which `keep` returns `true` are spared.
     pub(crate) fn forget_until_except(
         &mut self,
         until: Time,
-        mut stays: impl FnMut(Instance) -> bool,
+        mut keep: impl FnMut(Instance) -> bool,
     ) {
         self.origins
-            .retain(|it| it.used_at > until || stays(it.origin));
+            .retain(|it| it.used_at > until || keep(it.origin));
         if self.origins.len() <= self.origins.capacity() / 4 {
             self.origins.shrink_to_fit();
         }

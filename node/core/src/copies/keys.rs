@@ -55,7 +55,7 @@ impl<K: Copy + Ord> KeyOrder<K> {
 
     /// The timestamp of the oldest idempotency key.
     pub(crate) fn oldest(&self) -> Option<Time> {
-        self.first().map(|it| it.0)
+        self.first().map(|(at, _)| at)
     }
 
     fn first(&self) -> Option<(Time, K)> {
@@ -86,7 +86,9 @@ impl<K: Copy + Ord> KeyOrder<K> {
             KeyCursor::Merged(at, key) => Excluded((*at, *key)),
             KeyCursor::New(left) => {
                 left.start = left.start.max(self.popped);
-                return Some(self.new.get((left.next()? - self.popped) as usize)?.1);
+                let index = left.next()? - self.popped;
+                let (_, key) = self.new.get(index as usize)?;
+                return Some(*key);
             }
             KeyCursor::End => return None,
         };

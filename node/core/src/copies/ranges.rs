@@ -30,24 +30,26 @@ impl Ranges {
 
     /// The ranges that end at this number or later.
     pub(super) fn from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> {
-        let start = self.overlap(number, number).map_or(number, |it| it.0);
+        let start = self
+            .overlap(number, number)
+            .map_or(number, |(first, _)| first);
         let lower = self
             .lower
             .range(start..)
             .map(|(first, last)| (*first, *last));
-        lower.chain(self.highest.filter(|it| it.1 >= number))
+        lower.chain(self.highest.filter(|(_, last)| *last >= number))
     }
 
     /// The highest range that contains any number from `first` to `last`.
     pub(super) fn overlap(&self, first: u64, last: u64) -> Option<(u64, u64)> {
-        let lower = || {
-            self.lower
-                .range(..=last)
-                .next_back()
-                .map(|it| (*it.0, *it.1))
+        let (start, end) = match self.highest {
+            Some((start, end)) if start <= last => (start, end),
+            _ => {
+                let (start, end) = self.lower.range(..=last).next_back()?;
+                (*start, *end)
+            }
         };
-        let range = self.highest.filter(|it| it.0 <= last).or_else(lower);
-        range.filter(|it| first <= it.1)
+        (first <= end).then_some((start, end))
     }
 
     /// Adds the numbers from `first` to `last`. Returns whether any of them is new.
@@ -71,17 +73,19 @@ impl Ranges {
 
     /// Adds a range, or replaces the one with the same first number.
     fn put(&mut self, first: u64, last: u64) {
-        let lower = match self.highest {
-            Some((start, _)) if first < start => Some((first, last)),
-            _ => self
-                .highest
-                .replace((first, last))
-                .filter(|it| it.0 < first),
-        };
-        self.lower.extend(lower);
+        match self.highest {
+            Some((start, _)) if first < start => {
+                self.lower.insert(first, last);
+            }
+            Some((start, end)) if start < first => {
+                self.lower.insert(start, end);
+                self.highest = Some((first, last));
+            }
+            _ => self.highest = Some((first, last)),
+        }
         invariant("a gap separates the highest range from the others", || {
             let below = self.lower.values().next_back();
-            below.is_none_or(|last| self.highest.is_some_and(|it| last + 1 < it.0))
+            below.is_none_or(|last| self.highest.is_some_and(|(start, _)| last + 1 < start))
         });
     }
 

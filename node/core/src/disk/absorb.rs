@@ -29,7 +29,9 @@ impl Rows {
         let mut erasure = Self::default();
         for (name, rows) in &self.queues {
             let queue = erasure.queues.entry(name.clone()).or_default();
-            queue.tasks.extend(rows.tasks.iter().map(|it| (it.0, None)));
+            queue
+                .tasks
+                .extend(rows.tasks.iter().map(|(id, _)| (*id, None)));
         }
         for (partition, rows) in &self.partitions {
             let topics = rows
@@ -70,10 +72,12 @@ impl PartitionRows {
             match rows.stay_from {
                 Some(first) => {
                     earlier.stay_from = earlier.stay_from.map(|it| it.max(first));
-                    earlier.entries.retain(|it| it.0 >= first);
+                    earlier.entries.retain(|(rank, _)| *rank >= first);
                     earlier.entries.extend(rows.entries);
                 }
-                None if rows.entries.is_empty() && self.new_topics.remove(&name) => {
+                // The topic is erased before it has ever reached the disk.
+                None if rows.entries.is_empty() && self.new_topics.contains(&name) => {
+                    self.new_topics.remove(&name);
                     self.topics.remove(&name);
                 }
                 None => *earlier = rows,

@@ -132,7 +132,9 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             self.key(FINISHED, Some(name), &[*number]).set(Some(ids))?;
         }
         let runs = rows.tasks.chunk_by(|(id, task), (next_id, next)| {
-            let is_adjacent = id.0 == next_id.0 && id.1.checked_add(1) == Some(next_id.1);
+            let (origin, number) = *id;
+            let (next_origin, next_number) = *next_id;
+            let is_adjacent = origin == next_origin && number.checked_add(1) == Some(next_number);
             is_adjacent && task.is_none() && next.is_none()
         });
         for run in runs {
@@ -152,7 +154,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
     }
 
     fn partitions(&mut self, all: &BTreeMap<PartitionId, PartitionRows>) -> Result<(), E> {
-        for (partition, rows) in all.iter().filter(|it| !it.1.keeps_seen) {
+        for (partition, rows) in all.iter().filter(|(_, rows)| !rows.keeps_seen) {
             self.key(SEEN, None, &[partition.get().into()])
                 .set(rows.seen.as_ref().map(|it| (it, &it.ancestry)).as_ref())?;
         }
@@ -224,9 +226,11 @@ impl Rows {
             HEADER => {
                 let (header, rest) = decode_start(value)?;
                 self.header = header;
-                self.header.extension = (!rest.is_empty())
-                    .then(|| decode_padded(rest, 10))
-                    .transpose()?;
+                self.header.extension = if rest.is_empty() {
+                    None
+                } else {
+                    Some(decode_padded(rest, 10)?)
+                };
             }
             HORIZON => {
                 let scope = Scope(key.try_get_u64()?);
@@ -306,7 +310,10 @@ impl Rows {
     /// Reads what [`Rows::to_bytes`] has written.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, FormatError> {
         match decode(bytes)? {
-            BACKUP_FORMAT => Ok(decode::<(u32, Self)>(bytes)?.1),
+            BACKUP_FORMAT => {
+                let (_, rows) = decode::<(u32, Self)>(bytes)?;
+                Ok(rows)
+            }
             ..=FORMAT => Err(FormatError::Malformed),
             newer => Err(FormatError::Newer(newer)),
         }

@@ -13,7 +13,8 @@ impl Rows {
 
 impl QueueRows {
     fn put_in_order(&mut self) {
-        if !std::mem::replace(&mut self.is_in_order, true) {
+        if !self.is_in_order {
+            self.is_in_order = true;
             self.tasks = self.take_tasks().map(|(id, row)| (id, Some(row))).collect();
             self.tasks.reverse();
         }

@@ -29,8 +29,11 @@ impl QueueRows {
             .values()
             .flatten()
             .filter(|it| it.origin == PauseCommand::ORIGIN)
-            .filter_map(|it| Some((PauseCommand::from(it.ranges.last()?.1), it)))
-            .max_by_key(|it| it.0)?;
+            .filter_map(|row| {
+                let &(_, number) = row.ranges.last()?;
+                Some((PauseCommand::from(number), row))
+            })
+            .max_by_key(|(command, _)| *command)?;
         last.pauses.then_some(row)
     }
 
@@ -41,8 +44,11 @@ impl QueueRows {
         let mut tasks = std::mem::take(&mut self.tasks);
         tasks.sort_by_key(|(id, _)| *id);
         let mut origins = BTreeMap::<u64, VecDeque<_>>::new();
-        for (id, task) in tasks.into_iter().filter_map(|it| Some((it.0, it.1?))) {
-            origins.entry(id.0).or_default().push_back((id, task));
+        for (id, task) in tasks {
+            if let Some(task) = task {
+                let (origin, _) = id;
+                origins.entry(origin).or_default().push_back((id, task));
+            }
         }
 
         let mut turns = Vec::new();
@@ -66,7 +72,7 @@ impl TopicRows {
     /// How many of the topic's oldest rows are hidden. These are overwritten values, which stay
     /// stored only because a merge may restore them.
     pub(crate) fn hidden(&self) -> usize {
-        let shown = self.entries.last().and_then(|it| it.1.shown);
+        let shown = self.entries.last().and_then(|(_, row)| row.shown);
         shown.map_or(0, |it| self.entries.len().saturating_sub(it.max(1)))
     }
 
@@ -94,7 +100,7 @@ impl Rows {
     pub fn queues(&self) -> impl Iterator<Item = (&[u8], bool)> {
         self.queues
             .iter()
-            .filter(|it| !it.1.tasks.is_empty())
+            .filter(|(_, rows)| !rows.tasks.is_empty())
             .map(|(name, rows)| (&name[..], rows.pause().is_some()))
     }
 
@@ -136,7 +142,9 @@ impl Rows {
                 let name_bytes = if position == 0 { NAME_BYTES } else { 0 };
                 let part = parts.with_room(name_bytes + ROW_BYTES + task.body.len());
                 let queue = part.queues.entry(name.clone()).or_default();
-                if let Some(pause) = pause.as_ref().filter(|_| queue.tasks.is_empty()) {
+                if queue.tasks.is_empty()
+                    && let Some(pause) = &pause
+                {
                     queue.finished.insert(0, vec![pause.clone()]);
                 }
                 queue.tasks.push((id, Some(TaskRow { position, ..task })));
@@ -145,7 +153,11 @@ impl Rows {
 
         let mut topics = Vec::new();
         for (partition, rows) in self.partitions {
-            topics.extend(rows.topics.into_iter().map(|it| (it.0, partition, it.1)));
+            topics.extend(
+                rows.topics
+                    .into_iter()
+                    .map(|(name, topic)| (name, partition, topic)),
+            );
         }
 
         // Sort the topics like their database keys, so that restoring one part of the backup
@@ -156,7 +168,7 @@ impl Rows {
             let bytes = topic
                 .entries
                 .iter()
-                .filter_map(|it| it.1.message.as_ref())
+                .filter_map(|(_, row)| row.message.as_ref())
                 .map(|it| it.len() + ROW_BYTES)
                 .sum::<usize>();
             let part = parts.with_room(NAME_BYTES + name.len() + bytes);

@@ -75,12 +75,12 @@ impl Carriers {
     pub(super) fn merge(&mut self, context: &mut Context<'_>, new: Vec<Carrier>) -> Vec<ClientId> {
         let mut own = Vec::new();
         for carrier in new {
-            if (self.all.len() < MAX_CARRIERS || self.all.contains_key(&carrier))
-                && self
-                    .all
-                    .insert(carrier.clone(), context.now + CARRIER_LIFETIME)
-                    .is_none()
-            {
+            if self.all.len() >= MAX_CARRIERS && !self.all.contains_key(&carrier) {
+                continue;
+            }
+            let until = context.now + CARRIER_LIFETIME;
+            let is_new = self.all.insert(carrier.clone(), until).is_none();
+            if is_new {
                 self.fence(context, carrier, &mut own);
             }
         }
@@ -92,7 +92,7 @@ impl Carriers {
         end.node = u64::MAX;
         end.client = u32::MAX;
 
-        let earlier = self.all.range(..=&end).rev().map(|it| it.0);
+        let earlier = self.all.range(..=&end).rev().map(|(carrier, _)| carrier);
         let mut series =
             earlier.take_while(|it| it.rule == end.rule && it.epoch.edge == end.epoch.edge);
         let Some(newest) = series.next() else {
@@ -102,13 +102,9 @@ impl Carriers {
         for former in series.filter(|it| it.epoch < newest.epoch) {
             let node = Instance(former.node);
             let client = ClientId(former.client);
-            if !context
-                .base
-                .patterns
-                .router
-                .receiver_mut()
-                .fence(node, client)
-            {
+            let receiver = context.base.patterns.router.receiver_mut();
+            let is_newly_fenced = receiver.fence(node, client);
+            if !is_newly_fenced {
                 continue;
             }
             if node == context.base.mesh().me() {

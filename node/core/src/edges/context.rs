@@ -88,12 +88,14 @@ impl Common {
 
     /// How many bytes wait to be written to an uplink's socket. `None` if `client` is no uplink.
     pub(super) fn unwritten(&self, client: ClientId) -> Option<usize> {
-        self.unwritten.get(&client).map(|it| it.1)
+        self.unwritten.get(&client).map(|(_, bytes)| *bytes)
     }
 
     pub(super) fn take_packet(&mut self, connection: ClientId) -> Option<Bytes> {
         let (packets, bytes) = self.unwritten.get_mut(&connection)?;
-        packets.pop_front().inspect(|it| *bytes -= it.len())
+        let packet = packets.pop_front()?;
+        *bytes -= packet.len();
+        Some(packet)
     }
 }
 
@@ -134,8 +136,10 @@ impl Context<'_> {
     /// The time since the other end of the uplink took this `reading` of [`Self::hub_time`], or
     /// zero if that is unknown. A jump of the hub's clock does not count as elapsed time.
     pub(super) fn since(&self, reading: Option<u64>) -> Time {
-        let both = self.hub_time().zip(reading);
-        let passed = Time::from_nanos(both.map_or(0, |(now, then)| now.saturating_sub(then)));
+        let passed = match (self.hub_time(), reading) {
+            (Some(now), Some(then)) => Time::from_nanos(now.saturating_sub(then)),
+            _ => Time::ZERO,
+        };
         passed.min(self.now.saturating_sub(self.common.steady.since()))
     }
 
@@ -224,11 +228,8 @@ impl Context<'_> {
     pub(super) fn command(&mut self, client: ClientId, head: &[&[u8]], body: &[u8]) {
         let mut message = Vec::with_capacity(body.len() + 128);
         for (index, frame) in head.iter().enumerate() {
-            put_header(
-                &mut message,
-                index + 1 < head.len() || !body.is_empty(),
-                frame.len(),
-            );
+            let has_more = index + 1 < head.len() || !body.is_empty();
+            put_header(&mut message, has_more, frame.len());
             message.extend_from_slice(frame);
         }
         message.extend_from_slice(body);

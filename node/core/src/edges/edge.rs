@@ -178,7 +178,9 @@ impl Edge {
 
         // Stop telling the hub that this edge has started without stored data once the hub answers
         // in an uplink session. Sessions open only after that news was sent, so the hub has it.
-        self.is_founder &= !is_session;
+        if is_session {
+            self.is_founder = false;
+        }
         let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
         if let Some((number, step)) = uplink.handle(context, client, packet, &mut self.clock)? {
             self.proxies.wake(number);
@@ -212,8 +214,9 @@ impl Edge {
     /// that node, the sessions still resend their unacked data, which may have been lost.
     fn follow_holder(&mut self, context: &mut Context<'_>, renewed: Option<Instance>) {
         let holder = self.facts.holder(context.base.mesh());
-        let node = holder.map(|it| it.0);
-        if node == self.sessions.holder() && (node != renewed || node.is_none()) {
+        let node = holder.map(|(node, _)| node);
+        let is_renewed = node.is_some() && node == renewed;
+        if node == self.sessions.holder() && !is_renewed {
             return;
         }
         if let Some((_, (name, terms))) = holder {
@@ -221,7 +224,7 @@ impl Edge {
             self.rules.follow(context, &terms.topics);
         }
         self.sessions.set_route(
-            holder.map(|(node, it)| (node, Rc::new(it.1.clone()))),
+            holder.map(|(node, (_, terms))| (node, Rc::new(terms.clone()))),
             context.now,
         );
         self.proxies.wake_all();
@@ -339,9 +342,11 @@ impl Edge {
         }
 
         let connection = self.uplink.connection().or(self.unused);
-        match connection.filter(|_| self.facts.differ(context.now)) {
-            Some(client) => self.uplink.refuse(context, client, MEMBERS_DIFFER),
-            None => self.uplink.handle_tick(context, total),
+        match connection {
+            Some(client) if self.facts.differ(context.now) => {
+                self.uplink.refuse(context, client, MEMBERS_DIFFER)
+            }
+            _ => self.uplink.handle_tick(context, total),
         }
 
         self.moving.handle_tick(context);
@@ -356,9 +361,10 @@ impl Edge {
         if self.review.is_due(context.now) {
             self.review_now(context);
         }
-        if !std::mem::take(&mut self.is_due) && !self.keeper.is_due(context.base) {
+        if !self.is_due && !self.keeper.is_due(context.base) {
             return false;
         }
+        self.is_due = false;
 
         context.common.hub_start = self.clock.start(context);
         let sessions = &mut self.sessions;

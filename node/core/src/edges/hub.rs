@@ -76,7 +76,7 @@ pub(crate) struct Hub {
     moves: Moves,
     spreading: Spreading,
     /// When this node's drain stops waiting for edges.
-    patience_ends: Option<Time>,
+    drain_deadline: Option<Time>,
     published: Published,
     subscribers: Subscribers,
     aggregates: Aggregates,
@@ -108,12 +108,16 @@ impl Hub {
         notice: Notice,
     ) {
         match notice {
-            Notice::Edges(edges) => edges
-                .into_iter()
-                .for_each(|it| self.roster.merge(context, it)),
-            Notice::Contacts(contacts) => contacts
-                .into_iter()
-                .for_each(|it| self.roster.merge_contact(it, context.now)),
+            Notice::Edges(edges) => {
+                for edge in edges {
+                    self.roster.merge(context, edge);
+                }
+            }
+            Notice::Contacts(contacts) => {
+                for contact in contacts {
+                    self.roster.merge_contact(contact, context.now);
+                }
+            }
             Notice::EdgeWaits(all) => self.waits.handle_member(all, context.now),
             Notice::Forget(name) => {
                 self.roster.forget(context, &name);
@@ -133,8 +137,11 @@ impl Hub {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
+        if self.is_idle() {
+            return None;
+        }
         let all = [self.review.deadline(), self.moves.check_at];
-        all.into_iter().flatten().min().filter(|_| !self.is_idle())
+        all.into_iter().flatten().min()
     }
 
     fn is_idle(&self) -> bool {
@@ -149,7 +156,7 @@ impl Hub {
         match input {
             Input::Unsubscribe(..) | Input::ClientClosed(_) => self.note_change(),
             Input::Leaving => {
-                self.tell_leaving(context);
+                self.announce_drain(context);
                 self.retire_services(context);
             }
             // Close the uplink, so that the edge reconnects with its new rights.
@@ -181,7 +188,7 @@ impl Hub {
                 session.detach(context);
             }
         }
-        self.roster.note(context, client, &connection, false);
+        self.roster.note_offline(context, client, &connection);
     }
 
     pub(super) fn handle_packet(
@@ -208,7 +215,7 @@ impl Hub {
             ) if name.len().max(version.len()) <= MAX_NAME_BYTES => {
                 connection.handle_hello(context, &self.roster, protocol, name, version);
                 connection.welcome(context, client, &self.rules);
-                self.tell_leaving(context);
+                self.announce_drain(context);
             }
             (Packet::Ping(sent, backlog), Some(edge)) => {
                 edge.backlog = backlog.unwrap_or(edge.backlog);
@@ -225,7 +232,7 @@ impl Hub {
             }
             (Packet::Pings(every), Some(_)) => {
                 connection.pings = Pings::new(every);
-                self.roster.note(context, client, connection, true);
+                self.roster.note_online(context, client, connection);
             }
             (Packet::Moved(true), Some(_)) => {
                 connection.departure = Departure::Moved;
@@ -289,7 +296,8 @@ impl Hub {
 
         self.check_moves(context.now);
         let version = context.base.router().interest_version();
-        self.review.is_needed |= std::mem::replace(&mut self.version, version) != version;
+        self.review.is_needed |= self.version != version;
+        self.version = version;
         self.review.is_needed |= !self.due.is_empty() && self.subscribers.is_outdated(context.base);
         if self.review.is_due(context.now) {
             self.review_demand(context);
@@ -336,28 +344,29 @@ impl Hub {
         self.finish_moves(context);
         self.spread_edges(context);
 
-        self.connections
-            .iter()
-            .filter(|it| it.1.is_silent(now))
-            .for_each(|it| context.output(Output::CloseClient(*it.0)));
-        let patience = if context.common.is_leaving {
+        for (client, connection) in &self.connections {
+            if connection.is_silent(now) {
+                context.output(Output::CloseClient(*client));
+            }
+        }
+        let resumable_for = if context.common.is_leaving {
             Time::ZERO
         } else {
             UPLINK_RESUMABLE
         };
-        let over = self
-            .sessions
-            .iter()
-            .filter(|it| it.1.detached_at().is_some_and(|at| at + patience <= now));
-        for id in over.map(|it| *it.0).collect::<Vec<_>>() {
+        let expired = self.sessions.iter().filter(|(_, session)| {
+            session
+                .detached_at()
+                .is_some_and(|at| at + resumable_for <= now)
+        });
+        for id in expired.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.end(context, id);
         }
-        self.due.extend(
-            self.sessions
-                .iter()
-                .filter(|it| it.1.is_waiting())
-                .map(|it| *it.0),
-        );
+        for (id, session) in &self.sessions {
+            if session.is_waiting() {
+                self.due.insert(*id);
+            }
+        }
         self.check_budget(context);
     }
 
@@ -366,11 +375,17 @@ impl Hub {
         // Resend `Welcome` to all edges if the rules have changed or the hub's clock has jumped.
         // The edges then measure that clock again, on which the deadlines of requests depend.
         let since = context.common.steady.since();
-        let has_stepped =
-            since <= context.now && std::mem::replace(&mut self.steady_since, since) != since;
-        if let Some(rules) = rules.filter(|it| has_stepped || *it != self.rules) {
-            for (client, connection) in self.connections.iter().filter(|it| it.1.edge.is_some()) {
-                connection.welcome(context, *client, &rules);
+        let has_jumped = since <= context.now && self.steady_since != since;
+        if has_jumped {
+            self.steady_since = since;
+        }
+        if let Some(rules) = rules
+            && (has_jumped || rules != self.rules)
+        {
+            for (client, connection) in &self.connections {
+                if connection.edge.is_some() {
+                    connection.welcome(context, *client, &rules);
+                }
             }
             self.rules = rules;
             self.note_change();

@@ -44,10 +44,14 @@ impl Interest {
     /// from the last request, and that request is answered. The check is cheap if `wanted` is the
     /// same `Rc` as before.
     pub(super) fn is_behind(&mut self, wanted: &Rc<Prefixes>) -> bool {
-        if !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted) && self.asked == *wanted {
-            self.asked = Rc::clone(wanted);
+        if self.is_waiting || Rc::ptr_eq(&self.asked, wanted) {
+            return false;
         }
-        !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted)
+        if self.asked == *wanted {
+            self.asked = Rc::clone(wanted);
+            return false;
+        }
+        true
     }
 
     /// Asks the other end of the uplink for the messages of the `wanted` prefixes, if these have
@@ -61,7 +65,8 @@ impl Interest {
     /// Asks the other side of the uplink to subscribe to `wanted` and confirm that, even if nothing
     /// has changed. Does nothing while an earlier request is unanswered.
     pub(super) fn ask(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
-        if !std::mem::replace(&mut self.is_waiting, true) {
+        if !self.is_waiting {
+            self.is_waiting = true;
             let added = wanted.without(&self.asked);
             let removed = self.asked.without(wanted);
             stream.send(&Frame::Subscribe { added, removed });
@@ -131,14 +136,13 @@ impl Subscriber {
         added: &[Bytes],
         removed: Vec<Bytes>,
     ) -> Result<(), Broken> {
-        let is_open = self
+        let is_unanswered = self
             .placed
             .iter()
-            .any(|it| matches!(it.1, Frame::Subscribed(_)));
-        if self.removed.replace(removed).is_some()
-            || is_open
-            || added.iter().any(|it| is_reserved(it))
-        {
+            .any(|(_, frame)| matches!(frame, Frame::Subscribed(_)));
+        let is_changing = self.removed.is_some();
+        self.removed = Some(removed);
+        if is_changing || is_unanswered || added.iter().any(|it| is_reserved(it)) {
             return Err(Broken);
         }
         let subscribe = |prefix: &Bytes| context.enter().subscribe(self.client, prefix);
@@ -156,7 +160,10 @@ impl Subscriber {
         let mut parts = Vec::new();
         let mut length = 0;
         while length < bytes
-            && self.placed.front().is_none_or(|it| it.0 > self.taken)
+            && self
+                .placed
+                .front()
+                .is_none_or(|(after, _)| *after > self.taken)
             && let Some(segment) = context
                 .base
                 .patterns
@@ -177,7 +184,7 @@ impl Subscriber {
         }
 
         match parts.len() {
-            0 => self.placed.pop_front().map(|it| it.1),
+            0 => self.placed.pop_front().map(|(_, frame)| frame),
             1 => parts.pop().map(Frame::Messages),
             _ => Some(Frame::Messages(parts.concat().into())),
         }
@@ -188,9 +195,9 @@ impl Subscriber {
             return;
         }
         if let Some(removed) = self.removed.take() {
-            removed
-                .iter()
-                .for_each(|it| context.enter().unsubscribe(self.client, it));
+            for prefix in &removed {
+                context.enter().unsubscribe(self.client, prefix);
+            }
             let is_complete = context.base.mesh().strict_coverage() == Coverage::Complete;
             self.unplaced.insert(0, Frame::Subscribed(is_complete));
         }

@@ -86,9 +86,9 @@ impl Lanes {
             }
             self.bytes -= before - lane.bytes;
             if lane.frames.is_empty() {
-                _ = self.all.remove(&name)
+                self.all.remove(&name);
             } else {
-                self.turns.push_back(name)
+                self.turns.push_back(name);
             }
         }
         invariant("each lane has one turn", || {
@@ -153,7 +153,7 @@ impl Parts {
     }
 
     pub(super) fn longest(&self) -> Option<usize> {
-        self.frames.values().map(|it| it.1).max()
+        self.frames.values().map(|(_, length)| *length).max()
     }
 
     /// Adds a received `part` to the incomplete frame of `lane`. `missing` is the number of bytes
@@ -166,7 +166,9 @@ impl Parts {
     ) -> Result<Option<Frame>, Broken> {
         let rest = part.len().saturating_add(missing as usize);
         let known = self.frames.remove(&lane);
-        self.memory -= known.as_ref().map_or(0, |it| FRAME_BYTES + it.0.capacity());
+        self.memory -= known
+            .as_ref()
+            .map_or(0, |(frame, _)| FRAME_BYTES + frame.capacity());
 
         let (mut frame, length) = known.unwrap_or((Vec::new(), rest));
         if length - frame.len() != rest || self.frames.len() >= MAX_ITEMS {

@@ -35,7 +35,7 @@ pub(super) struct Request {
 /// Invariant: `open` has all these requests, and `waiting` has exactly those that are not sent yet.
 /// `waiting` has no empty lists.
 #[derive(Debug)]
-pub(super) struct Asked<T> {
+pub(super) struct Outstanding<T> {
     open: BTreeMap<Bytes, Open<T>>,
     /// The unsent requests by service, each with the time of its arrival.
     waiting: BTreeMap<Bytes, VecDeque<(Request, Time)>>,
@@ -46,13 +46,13 @@ pub(super) struct Asked<T> {
 
 #[derive(Debug)]
 struct Open<T> {
-    asker: T,
+    requester: T,
     until: Option<Time>,
     /// Once the request is sent: the offset of its end in the uplink session's byte stream.
     end: Option<u64>,
 }
 
-impl<T> Default for Asked<T> {
+impl<T> Default for Outstanding<T> {
     fn default() -> Self {
         Self {
             open: BTreeMap::new(),
@@ -63,7 +63,7 @@ impl<T> Default for Asked<T> {
     }
 }
 
-impl<T> Asked<T> {
+impl<T> Outstanding<T> {
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
@@ -79,20 +79,27 @@ impl<T> Asked<T> {
     /// The number of unsent requests, and the age of the oldest.
     pub(super) fn waiting(&self, now: Time) -> (u64, Option<Time>) {
         let count: usize = self.waiting.values().map(VecDeque::len).sum();
-        let oldest = self.waiting.values().map(|it| it[0].1).min();
+        let firsts = self.waiting.values().map(|queue| &queue[0]);
+        let oldest = firsts.map(|(_, arrived_at)| *arrived_at).min();
         (count as u64, oldest.map(|it| now.saturating_sub(it)))
     }
 
     /// Queues a request for the uplink, unless an unanswered request has the same id. Only queries
     /// whether a service has a worker are repeated under one id.
-    pub(super) fn add(&mut self, request: Request, asker: T, until: Option<Time>, now: Time) {
+    pub(super) fn add(&mut self, request: Request, requester: T, until: Option<Time>, now: Time) {
         if !self.open.contains_key(&request.id) {
             let end = None;
-            self.open
-                .insert(request.id.clone(), Open { asker, until, end });
+            self.open.insert(
+                request.id.clone(),
+                Open {
+                    requester,
+                    until,
+                    end,
+                },
+            );
             self.waiting_bytes += REQUEST_BYTES + request.body.len();
-            let line = self.waiting.entry(request.service.clone()).or_default();
-            line.push_back((request, now));
+            let queue = self.waiting.entry(request.service.clone()).or_default();
+            queue.push_back((request, now));
         }
     }
 
@@ -109,10 +116,10 @@ impl<T> Asked<T> {
         });
 
         let mut expired = Vec::new();
-        let mut goes_on = true;
-        while std::mem::take(&mut goes_on) {
-            self.waiting.retain(|service, line| {
-                let (first, _) = &line[0];
+        let mut has_progressed = true;
+        while std::mem::take(&mut has_progressed) {
+            self.waiting.retain(|service, queue| {
+                let (first, _) = &queue[0];
                 let open = self
                     .open
                     .get_mut(&first.id)
@@ -129,19 +136,18 @@ impl<T> Asked<T> {
                     return true;
                 }
 
-                let (request, _) = line.pop_front().expect("it has a first one");
+                let (request, _) = queue.pop_front().expect("it has a first one");
                 self.waiting_bytes -= REQUEST_BYTES + request.body.len();
                 if let Some(stream) = stream {
                     let until = open.until.filter(|_| stream.speaks(2));
                     stream.send_in(service, &request.into_frame(context, until));
                     open.end = Some(stream.end());
-                } else {
-                    let open = self.open.remove(&request.id);
-                    expired.extend(open.map(|it| (request.id, it.asker)));
+                } else if let Some(open) = self.open.remove(&request.id) {
+                    expired.push((request.id, open.requester));
                 }
 
-                goes_on = true;
-                !line.is_empty()
+                has_progressed = true;
+                !queue.is_empty()
             });
         }
 
@@ -166,20 +172,23 @@ impl<T> Asked<T> {
 
     /// Closes a sent request whose reply has arrived, and returns who gets the reply.
     pub(super) fn answer(&mut self, id: &[u8]) -> Option<T> {
-        self.open.get(id)?.end?;
-        self.open.remove(id).map(|it| it.asker)
+        let is_sent = self.open.get(id)?.end.is_some();
+        if !is_sent {
+            return None;
+        }
+        self.open.remove(id).map(|it| it.requester)
     }
 
-    /// Removes the sent requests whose requesters satisfy `is_meant`, and returns these requesters.
-    pub(super) fn take_sent(&mut self, is_meant: impl Fn(&T) -> bool) -> Vec<T> {
-        let sent = self.take_if(|it| it.end.is_some() && is_meant(&it.asker));
-        sent.into_values().map(|it| it.asker).collect()
+    /// Removes the sent requests whose requesters satisfy `selects`, and returns these requesters.
+    pub(super) fn take_sent(&mut self, selects: impl Fn(&T) -> bool) -> Vec<T> {
+        let sent = self.take_if(|it| it.end.is_some() && selects(&it.requester));
+        sent.into_values().map(|it| it.requester).collect()
     }
 
-    fn take_if(&mut self, is_meant: impl Fn(&Open<T>) -> bool) -> BTreeMap<Bytes, Open<T>> {
+    fn take_if(&mut self, selects: impl Fn(&Open<T>) -> bool) -> BTreeMap<Bytes, Open<T>> {
         let (taken, rest) = std::mem::take(&mut self.open)
             .into_iter()
-            .partition(|it| is_meant(&it.1));
+            .partition(|(_, open)| selects(open));
         self.open = rest;
         taken
     }
@@ -196,14 +205,19 @@ impl<T> Asked<T> {
     }
 
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = T> + use<T> {
-        std::mem::take(self).open.into_values().map(|it| it.asker)
+        std::mem::take(self)
+            .open
+            .into_values()
+            .map(|it| it.requester)
     }
 
     /// Whether resuming the uplink session would resend an expired request to a peer that would run
     /// it. Only a peer with version 1 of the uplink protocol would, because it gets no deadlines.
     pub(super) fn would_resend_expired(&self, stream: &Stream, now: Time) -> bool {
-        let is_stale =
-            |it: &Open<T>| it.end > Some(stream.acked()) && it.until.is_some_and(|at| at <= now);
+        let is_stale = |open: &Open<T>| {
+            let is_unacked = open.end.is_some_and(|end| end > stream.acked());
+            is_unacked && open.until.is_some_and(|at| at <= now)
+        };
         !stream.speaks(2) && self.open.values().any(is_stale)
     }
 

@@ -51,7 +51,7 @@ pub(super) struct Stream {
     acked: u64,
     /// How many bytes may be unacked, in addition to [`PIECE_BYTES`].
     window: usize,
-    fastest: Option<Time>,
+    min_delay: Option<Time>,
     delay: Time,
     inbox: Inbox,
     parts: Parts,
@@ -104,7 +104,8 @@ impl Stream {
     /// Tells the hub that this uplink session moves to another node, once all other frames are
     /// sent. Call it repeatedly until [`Self::is_moving`] holds.
     pub(super) fn send_move(&mut self) {
-        if self.has_empty_lanes() && !std::mem::replace(&mut self.is_moving, true) {
+        if self.has_empty_lanes() && !self.is_moving {
+            self.is_moving = true;
             self.send(&Frame::Move);
         }
     }
@@ -119,7 +120,7 @@ impl Stream {
     /// turns.
     pub(super) fn send_in(&mut self, lane: &[u8], frame: &Frame) {
         let is_next = self.has_empty_lanes() && self.has_room();
-        if !self.speaks(2) || is_next && encoded_bytes(frame) <= self.piece() {
+        if !self.speaks(2) || (is_next && encoded_bytes(frame) <= self.piece()) {
             self.send(frame)
         } else {
             self.lanes.add(lane, frame)
@@ -159,11 +160,12 @@ impl Stream {
     /// Whether a new frame would be sent without a long wait: the send window has room, or the
     /// frame can take turns with those that already wait in lanes.
     pub(super) fn has_room(&self) -> bool {
-        match self.has_empty_lanes() {
-            true => self.backlog() < PIECE_BYTES + self.window,
+        if self.has_empty_lanes() {
+            self.backlog() < PIECE_BYTES + self.window
+        } else {
             // Ignore the send window, which is always full while frames wait in lanes. A new frame
             // can take turns with those, so only the size limit of the lanes matters.
-            false => self.lanes.has_room_for(0),
+            self.lanes.has_room_for(0)
         }
     }
 
@@ -185,19 +187,20 @@ impl Stream {
     /// Resends all unacked data and the last ack, because the connection has changed.
     pub(super) fn rewind(&mut self) {
         self.in_flight = 0;
-        self.fastest = None;
+        self.min_delay = None;
         self.must_report = true;
     }
 
     /// The next ack or piece of data to send. If `compresses` is `None`, only a slow uplink gets
     /// compressed data.
     pub(super) fn poll(&mut self, compresses: Option<bool>, now: Time) -> Option<Step> {
-        let taken = self
+        let processed = self
             .reported
             .max(self.received - self.inbox.waiting() as u64);
-        if std::mem::take(&mut self.must_report) || taken > self.reported {
-            self.reported = taken;
-            return Some(Step::Ack(taken));
+        if self.must_report || processed > self.reported {
+            self.must_report = false;
+            self.reported = processed;
+            return Some(Step::Ack(processed));
         }
 
         let is_open = self.sent - self.acked < (PIECE_BYTES + self.window) as u64;
@@ -283,9 +286,9 @@ impl Stream {
         {
             self.in_flight = self.in_flight.saturating_sub(1);
             self.delay = now.saturating_sub(sent_at);
-            let fastest = self.fastest.map_or(self.delay, |it| it.min(self.delay));
-            self.fastest = Some(fastest);
-            if self.delay > fastest + MAX_QUEUEING_DELAY {
+            let min_delay = self.min_delay.map_or(self.delay, |it| it.min(self.delay));
+            self.min_delay = Some(min_delay);
+            if self.delay > min_delay + MAX_QUEUEING_DELAY {
                 self.window = self.window.saturating_sub(bytes.len() / 2);
             } else if is_used {
                 self.window = MAX_WINDOW.min(self.window + bytes.len());

@@ -59,6 +59,7 @@ impl HubRules {
             .filter(|it| it.keep > 0)
             .map(|it| Bytes::from(it.prefix.clone()))
             .collect();
+        // A rule without `keep` that is listed twice is a feed: see `Self::of`.
         let mut seen = BTreeSet::new();
         let feeds = all
             .iter()
@@ -82,6 +83,7 @@ impl HubRules {
             keep_for: rule.keep_for.filter(|_| !rule.is_feed),
             is_protected: protected.iter().any(|it| it == rule.prefix.as_bytes()),
         };
+        // List a rule twice to say that it notifies of expiry, or is a feed.
         let merged = hub.rules.merged().iter();
         let repeated = merged.clone().filter(|it| it.notifies_expiry || it.is_feed);
         Self::new(merged.chain(repeated).map(convert).collect())
@@ -129,11 +131,11 @@ impl HubRules {
     pub(super) fn with(&self, own: &[TopicRule], local: &Prefixes) -> Vec<TopicRule> {
         let count = |rule: &HubRule| self.all.iter().filter(|it| *it == rule).count();
         let mut seen = BTreeSet::new();
-        let theirs = self
+        let of_hub = self
             .all
             .iter()
             .filter(|it| !local.covers(it.prefix.as_bytes()) && seen.insert(&it.prefix));
-        let theirs = theirs.map(|rule| TopicRule {
+        let of_hub = of_hub.map(|rule| TopicRule {
             prefix: rule.prefix.clone(),
             order: if rule.has_one_order {
                 TopicOrder::Topic
@@ -149,12 +151,12 @@ impl HubRules {
         });
 
         let applies = |rule: &&TopicRule| {
-            local.covers(rule.prefix.as_bytes())
-                || !self
-                    .all
-                    .iter()
-                    .any(|it| rule.prefix.starts_with(&it.prefix))
+            let is_overridden = self
+                .all
+                .iter()
+                .any(|it| rule.prefix.starts_with(&it.prefix));
+            local.covers(rule.prefix.as_bytes()) || !is_overridden
         };
-        own.iter().filter(applies).cloned().chain(theirs).collect()
+        own.iter().filter(applies).cloned().chain(of_hub).collect()
     }
 }

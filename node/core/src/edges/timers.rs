@@ -189,7 +189,7 @@ pub(super) const DEMAND_STORE_PAUSE: Time = Time::from_secs(1);
 /// If an edge learns of a group at the hub within this time after reconnecting, the messages that
 /// it did not store for that group while offline count as lost. A group that appears later is
 /// assumed to be new, and to have missed nothing.
-pub(super) const DEMAND_PATIENCE: Time = Time::from_secs(30);
+pub(super) const LATE_GROUP_WITHIN: Time = Time::from_secs(30);
 
 /// If the hub's announcement of a new group takes longer than this to reach an edge, the edge
 /// counts the recent messages that it did not store for that group as lost.

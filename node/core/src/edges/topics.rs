@@ -42,13 +42,14 @@ impl Filter<'_> {
     /// because consecutive messages often share a topic.
     fn matcher<'a>(self) -> impl FnMut(&'a [u8]) -> bool {
         let passes_all = self.passes_all();
-        let mut last = (None, true);
+        let mut last_topic = None;
+        let mut passes = true;
         move |topic| {
-            if !passes_all && last.0 != Some(topic) {
-                let passes = self.rules.keep_of(topic) == 0 && !self.local.covers(topic);
-                last = (Some(topic), passes);
+            if !passes_all && last_topic != Some(topic) {
+                last_topic = Some(topic);
+                passes = self.rules.keep_of(topic) == 0 && !self.local.covers(topic);
             }
-            last.1
+            passes
         }
     }
 
@@ -56,9 +57,9 @@ impl Filter<'_> {
     /// was dropped because it was too large or had too many frames.
     fn select(&self, chunk: Bytes) -> (Bytes, bool) {
         let limits = self.outgoing;
-        if self.passes_all()
-            && (limits.message_bytes, limits.frames) == (WIDEST.message_bytes, WIDEST.frames)
-        {
+        let is_unlimited =
+            limits.message_bytes == WIDEST.message_bytes && limits.frames == WIDEST.frames;
+        if self.passes_all() && is_unlimited {
             return (chunk, false);
         }
 
@@ -216,7 +217,8 @@ impl Topics {
             return Ok(has_changed);
         }
         self.interest.update(wanted, stream);
-        Ok(self.send(context, stream, filter) || has_changed)
+        has_changed |= self.send(context, stream, filter);
+        Ok(has_changed)
     }
 
     /// Sends this side's waiting messages over the uplink, along with reports of lost messages and
@@ -240,7 +242,7 @@ impl Topics {
                 Frame::Gap => self.outgoing.is_pending = true,
                 answer => {
                     has_confirmed = true;
-                    self.moving.owes_answer = false;
+                    self.moving.has_pending_answer = false;
                     stream.send(&answer);
                 }
             }

@@ -69,11 +69,12 @@ impl Report {
         let waits = notable(waits);
         let is_known = |new: &Wait| {
             self.read(now).any(|wait| {
-                Wait {
+                let with_new_age = Wait {
                     age: new.age,
                     ..wait
-                } == *new
-                    && wait.age.abs_diff(new.age) < WAIT_REPORTED_AFTER + new.age / PRECISION
+                };
+                let tolerance = WAIT_REPORTED_AFTER + new.age / PRECISION;
+                with_new_age == *new && wait.age.abs_diff(new.age) < tolerance
             })
         };
         let is_same = waits.len() == self.waits.len() && waits.iter().all(is_known);
@@ -112,11 +113,17 @@ impl Lag {
 ///
 /// Invariant: the samples are sorted by position.
 #[derive(Debug, Default)]
-struct Marks(VecDeque<(u64, Time)>);
+struct Marks(VecDeque<Mark>);
+
+#[derive(Debug)]
+struct Mark {
+    end: u64,
+    since: Time,
+}
 
 impl Marks {
     fn oldest(&self) -> Option<Time> {
-        self.0.front().map(|it| it.1)
+        self.0.front().map(|it| it.since)
     }
 
     /// Updates the samples of a queue whose items now occupy the positions `waiting`. The items
@@ -125,14 +132,17 @@ impl Marks {
         if waiting.is_empty() {
             return *self = Self::default();
         }
-        while self.0.front().is_some_and(|it| it.0 <= waiting.start) {
+        while self.0.front().is_some_and(|it| it.end <= waiting.start) {
             self.0.pop_front();
         }
         let step = now.saturating_sub(self.oldest().unwrap_or(now)) / PRECISION;
         match self.0.back_mut() {
-            Some(last) if waiting.end <= last.0 => {}
-            Some(last) if since <= last.1 + step => last.0 = waiting.end,
-            _ => self.0.push_back((waiting.end, since)),
+            Some(last) if waiting.end <= last.end => {}
+            Some(last) if since <= last.since + step => last.end = waiting.end,
+            _ => self.0.push_back(Mark {
+                end: waiting.end,
+                since,
+            }),
         }
     }
 }

@@ -96,8 +96,12 @@ impl Added {
             let restored = &mut added.restored;
             let change = queues.add_backup(&queue, rows, clocks, again, restored, now);
             let is_owned = restored.total() > before;
-            added.queues.extend(is_owned.then_some(position));
-            added.changes.extend(change.map(|it| (queue, it)));
+            if is_owned {
+                added.queues.push(position);
+            }
+            if let Some(change) = change {
+                added.changes.push((queue, change));
+            }
         }
         if !part.partitions.is_empty() {
             let outcomes = &mut added.restored.topics;

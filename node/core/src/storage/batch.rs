@@ -8,10 +8,9 @@ use crate::values::LastValues;
 
 /// On a full disk, one transaction erases at most this many ranges of adjacent rows. The database
 /// copies each page that it changes, so erasing needs free space, too.
-const PLACES: usize = 32;
-/// On a full disk, one transaction erases only [`PLACES`] ranges of adjacent rows. Up to this many
-/// consecutive tasks count as one such range.
-const RUN: u64 = 256;
+const MAX_RANGES: usize = 32;
+/// Up to this many consecutive tasks count as one of the [`MAX_RANGES`] in a transaction.
+const TASKS_PER_RANGE: u64 = 256;
 
 /// The new value of a flag on the disk. `None` leaves the stored flag unchanged.
 pub type FlagChange = Option<bool>;
@@ -67,12 +66,12 @@ impl Batch {
         let mut parts = Parts {
             header: &self.rows.header,
             all: Vec::new(),
-            places: 0,
+            ranges: 0,
         };
         for (name, queue) in &mut self.rows.queues {
             if queue.replaces_finished || !queue.finished.is_empty() {
                 let part = parts
-                    .at_next_place()
+                    .for_next_range()
                     .queues
                     .entry(name.clone())
                     .or_default();
@@ -82,14 +81,17 @@ impl Batch {
 
             let mut erased: Vec<_> = queue
                 .tasks
-                .extract_if(.., |it| it.1.is_none() && !waiting.contains(&it.0))
-                .map(|it| it.0)
+                .extract_if(.., |(id, row)| row.is_none() && !waiting.contains(id))
+                .map(|(id, _)| id)
                 .collect();
             erased.sort_unstable();
 
-            for run in erased.chunk_by(|a, b| b.1 % RUN != 0 && *a == (b.0, b.1 - 1)) {
+            let runs = erased.chunk_by(|previous, &(origin, number)| {
+                number % TASKS_PER_RANGE != 0 && *previous == (origin, number - 1)
+            });
+            for run in runs {
                 let part = parts
-                    .at_next_place()
+                    .for_next_range()
                     .queues
                     .entry(name.clone())
                     .or_default();
@@ -105,7 +107,7 @@ impl Batch {
             if needs_room(&rows) {
                 self.rows.partitions.insert(partition, rows)
             } else {
-                parts.at_next_place().partitions.insert(partition, rows)
+                parts.for_next_range().partitions.insert(partition, rows)
             };
         }
         parts.all
@@ -119,7 +121,7 @@ fn needs_room(rows: &PartitionRows) -> bool {
         .topics
         .values()
         .flat_map(|it| &it.entries)
-        .filter_map(|it| it.1.message.as_ref());
+        .filter_map(|(_, row)| row.message.as_ref());
     messages.any(|it| !LastValues::is_deletion(it))
         || rows.new_topics.len() >= rows.topics.len().max(1)
 }
@@ -127,18 +129,18 @@ fn needs_room(rows: &PartitionRows) -> bool {
 struct Parts<'a> {
     header: &'a Header,
     all: Vec<Rows>,
-    places: usize,
+    ranges: usize,
 }
 
 impl Parts<'_> {
-    fn at_next_place(&mut self) -> &mut Rows {
-        if self.places.is_multiple_of(PLACES) {
+    fn for_next_range(&mut self) -> &mut Rows {
+        if self.ranges.is_multiple_of(MAX_RANGES) {
             self.all.push(Rows {
                 header: self.header.clone(),
                 ..Rows::default()
             });
         }
-        self.places += 1;
+        self.ranges += 1;
         self.all.last_mut().expect("the first place adds a part")
     }
 }

@@ -138,12 +138,12 @@ impl Clock {
         // members' shared uptime clock, which jumps forward when they meet a mesh that has run for
         // longer.
         let ran = ran.min(since(own.max(others)));
-        let witnesses = stored.extension.as_ref().map(|it| &it.witnesses[..]);
-        let down = if heard.any(|it| witnesses.unwrap_or_default().contains(&it.0)) {
-            ran
-        } else {
-            ran.max(agreed_ms)
-        };
+        let witnesses = stored
+            .extension
+            .as_ref()
+            .map_or(&[][..], |it| &it.witnesses);
+        let has_witness = heard.any(|peer| witnesses.contains(&peer.0));
+        let down = if has_witness { ran } else { ran.max(agreed_ms) };
         self.opened.elapsed = self.opened.elapsed.saturating_add(down);
 
         // Advance the wall-clock time for the disk by the downtime, so that the next start does not

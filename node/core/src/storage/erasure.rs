@@ -26,11 +26,14 @@ impl Erasure {
     /// Returns whether the disk must now remember or forget a loss.
     pub(super) fn review(&mut self, loss: OwnLoss) -> bool {
         let before = self.own_loss.replace(loss).unwrap_or(OwnLoss::Settled);
-        let is_news = loss != before && (loss != OwnLoss::Undecided || before == OwnLoss::Reported);
-        if is_news && loss == OwnLoss::Settled {
+        let has_changed = match loss {
+            OwnLoss::Undecided => before == OwnLoss::Reported,
+            _ => loss != before,
+        };
+        if has_changed && loss == OwnLoss::Settled {
             self.begin();
         }
-        is_news
+        has_changed
     }
 
     pub(super) fn begin(&mut self) {

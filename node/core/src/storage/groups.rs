@@ -80,7 +80,11 @@ impl Groups {
     }
 
     pub(super) fn take_unread_edges(&mut self) -> Option<Vec<Vec<u8>>> {
-        std::mem::take(&mut self.has_unread_edges).then(|| self.edges.clone())
+        if !self.has_unread_edges {
+            return None;
+        }
+        self.has_unread_edges = false;
+        Some(self.edges.clone())
     }
 
     pub(super) fn set_edges(&mut self, edges: Vec<Vec<u8>>) {
@@ -121,19 +125,26 @@ impl Groups {
     /// last batch. The row also lists a hub's edges, and the topic prefixes on which this node has
     /// acked messages while it was cut off.
     pub(super) fn take_changed(&mut self) -> Option<Vec<Vec<u8>>> {
+        if !self.is_changed {
+            return None;
+        }
+        self.is_changed = false;
+
         let edges = self.edges.iter().map(|it| [EDGE, it].concat());
         let acked = self
             .acked_while_cut_off
             .iter()
             .map(|it| [CUT_OFF, it].concat());
-        std::mem::take(&mut self.is_changed).then(|| {
-            self.names
-                .iter()
-                .cloned()
-                .chain(edges)
-                .chain(acked)
-                .chain(self.has_hidden_group.then(|| HIDDEN_GROUP.into()))
-                .collect()
-        })
+        let mut row: Vec<_> = self
+            .names
+            .iter()
+            .cloned()
+            .chain(edges)
+            .chain(acked)
+            .collect();
+        if self.has_hidden_group {
+            row.push(HIDDEN_GROUP.into());
+        }
+        Some(row)
     }
 }

@@ -47,7 +47,7 @@ pub(super) struct Horizon {
     /// The earliest time at which this node may again tell its peers that it has forgotten more
     /// finished ids. This limits the rate of those messages.
     announce_at: Time,
-    clock_told_at: Time,
+    clock_sent_at: Time,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -66,7 +66,10 @@ impl Horizon {
         let stored = std::mem::take(&mut rows.horizons);
         let floor = header.extension.as_ref().map(|it| it.floor_ms);
         self.adopt_clock(MeshTime::of(header), now);
-        self.adopt(0, stored.into_iter().filter_map(|it| Some((it.0.0, it.1?))));
+        let scopes = stored
+            .into_iter()
+            .filter_map(|(Scope(scope), ms)| Some((scope, ms?)));
+        self.adopt(0, scopes);
         self.adopt(floor.unwrap_or(header.forgotten_ms), []);
         self.unwritten = Some(BTreeMap::new());
     }
@@ -85,8 +88,9 @@ impl Horizon {
     }
 
     pub(super) fn clock(&self, now: Time) -> MeshTime {
+        let (ms, _) = self.times(now);
         MeshTime {
-            ms: self.times(now).0,
+            ms,
             paused_ms: self.paused_ms,
         }
     }
@@ -119,7 +123,7 @@ impl Horizon {
     /// Records that this node has forgotten finished ids of the queue or partition `scope`. The
     /// newest of them was finished `age` ago.
     pub(super) fn note_forgotten(&mut self, scope: Scope, age: Time, now: Time) {
-        let finished_at = self.times(now).0.saturating_sub(millis(age));
+        let finished_at = self.clock(now).ms.saturating_sub(millis(age));
         self.advance(scope, finished_at, self.version + 1);
     }
 
@@ -145,12 +149,11 @@ impl Horizon {
     /// to the latest dropped time.
     fn raise_floor(&mut self) {
         let mut times: Vec<_> = self.scopes.values().map(|it| it.ms).collect();
-        self.floor_ms = self
-            .floor_ms
-            .max(*times.select_nth_unstable(MAX_SCOPES / 4).1);
+        let (_, &mut quartile, _) = times.select_nth_unstable(MAX_SCOPES / 4);
+        self.floor_ms = self.floor_ms.max(quartile);
         if let Some(unwritten) = &mut self.unwritten {
-            let replaced = self.scopes.iter().filter(|it| it.1.ms <= self.floor_ms);
-            unwritten.extend(replaced.map(|it| (*it.0, None)));
+            let replaced = self.scopes.iter().filter(|(_, it)| it.ms <= self.floor_ms);
+            unwritten.extend(replaced.map(|(scope, _)| (*scope, None)));
         }
         self.scopes.retain(|_, it| it.ms > self.floor_ms);
     }
@@ -169,7 +172,7 @@ impl Horizon {
 
     /// Whether it is time to tell the peers that this node has forgotten more ids of finished tasks
     /// or values. If so, the peers count as told.
-    pub(super) fn take_news(&mut self, now: Time) -> bool {
+    pub(super) fn take_announcement_due(&mut self, now: Time) -> bool {
         let is_due = self.version > self.announced && now >= self.announce_at;
         if is_due {
             self.announced = self.version;
@@ -184,11 +187,11 @@ impl Horizon {
     pub(super) fn take_clock_due(&mut self, mesh: &Mesh, now: Time) -> BTreeSet<Instance> {
         let may_have_jumped = mesh
             .pause()
-            .is_some_and(|it| it.resumed_at > self.clock_told_at);
-        if !may_have_jumped && now < self.clock_told_at + DISK_NEWS_EVERY {
+            .is_some_and(|it| it.resumed_at > self.clock_sent_at);
+        if !may_have_jumped && now < self.clock_sent_at + DISK_NEWS_EVERY {
             return BTreeSet::new();
         }
-        self.clock_told_at = now;
+        self.clock_sent_at = now;
         if may_have_jumped {
             mesh.live().iter().copied().collect()
         } else {
@@ -199,11 +202,11 @@ impl Horizon {
     /// Lists queues and partitions for a peer, each with the time up to which its finished ids are
     /// forgotten. `known` is the version of this list that the peer last got, and only this node's
     /// later changes are included. Sets `known` to the current version.
-    pub(super) fn tell(&self, known: &mut Option<u64>) -> Vec<(u64, u64)> {
+    pub(super) fn changes_since(&self, known: &mut Option<u64>) -> Vec<(u64, u64)> {
         let known = known.replace(self.version);
         self.scopes
             .iter()
-            .filter(|it| Some(it.1.version) > known)
+            .filter(|(_, it)| known.is_none_or(|known| it.version > known))
             .map(|(scope, it)| (scope.0, it.ms))
             .collect()
     }
@@ -214,7 +217,7 @@ impl Horizon {
     pub(super) fn take_stale(&self, rows: &mut Rows, now: Time) -> Option<Rows> {
         let written_ms = rows.header.mesh_ms;
         let mut stale = Rows::default();
-        if self.times(now).0.saturating_sub(written_ms) <= millis(NEVER_STALE_WITHIN) {
+        if self.clock(now).ms.saturating_sub(written_ms) <= millis(NEVER_STALE_WITHIN) {
             return None;
         }
 

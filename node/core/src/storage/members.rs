@@ -131,7 +131,8 @@ impl Members {
             if !mesh.has_disk(*node) {
                 self.with_disks.remove(name);
             } else if !self.with_disks.contains(name) {
-                has_new |= self.with_disks.insert(name.clone());
+                self.with_disks.insert(name.clone());
+                has_new = true;
             }
         }
         has_new

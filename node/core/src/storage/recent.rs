@@ -59,7 +59,7 @@ impl Recent {
         ids.written_at = batch.header.clocks.elapsed;
         let is_old = |at: u64| at.saturating_add(millis(KEY_LIFETIME)) < ids.written_at;
         while let Some(row) = self.rows.front().copied()
-            && (is_old(row.written_at) && self.weight() > most_held || self.ids > MAX_RECENT_IDS)
+            && ((is_old(row.written_at) && self.weight() > most_held) || self.ids > MAX_RECENT_IDS)
         {
             self.rows.pop_front();
             self.ids -= row.keys;

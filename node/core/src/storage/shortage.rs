@@ -23,8 +23,10 @@ const SPARE_BYTES: u64 = 64 << 20;
 #[derive(Debug)]
 pub(super) struct Shortage {
     since: Time,
-    /// When the driver first and last reported that a batch does not fit on the disk.
-    refusals: (Time, Time),
+    /// When the driver first reported that a batch does not fit on the disk.
+    first_refusal_at: Time,
+    /// When it last reported that.
+    last_refusal_at: Time,
     /// The total disk space, used and free, that was available to this node when the disk became
     /// full.
     full_at_bytes: u64,
@@ -39,7 +41,8 @@ impl Shortage {
     pub(super) fn new(since: Time, room_bytes: u64, now: Time) -> Self {
         Self {
             since,
-            refusals: (now, now),
+            first_refusal_at: now,
+            last_refusal_at: now,
             full_at_bytes: room_bytes,
             room_bytes,
             held: BTreeMap::new(),
@@ -52,14 +55,14 @@ impl Shortage {
     }
 
     pub(super) fn note_refusal(&mut self, now: Time) {
-        self.refusals.1 = now;
+        self.last_refusal_at = now;
     }
 
     /// Whether writes have failed for lack of space for so long that the disk counts as staying
     /// full. The first failure does not prove that, because a retry may succeed after the database
     /// is compacted.
     pub(super) fn is_confirmed(&self) -> bool {
-        self.refusals.1 >= self.refusals.0 + SHORTAGE_CONFIRMED_AFTER
+        self.last_refusal_at >= self.first_refusal_at + SHORTAGE_CONFIRMED_AFTER
     }
 
     pub(super) fn full_at_bytes(&self) -> u64 {
@@ -81,8 +84,8 @@ impl Shortage {
         // a drop in that data end the shortage: it does not help if other files have filled the
         // disk.
         let was_backlog = self.peak_bytes >= self.full_at_bytes / 4;
-        has_grown(self.full_at_bytes, self.room_bytes)
-            || was_backlog && self.held_bytes() < self.peak_bytes / 3
+        let has_data_shrunk = was_backlog && self.held_bytes() < self.peak_bytes / 3;
+        has_grown(self.full_at_bytes, self.room_bytes) || has_data_shrunk
     }
 
     fn held_bytes(&self) -> u64 {

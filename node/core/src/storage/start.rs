@@ -120,8 +120,8 @@ impl Start {
         let extension = self.rows.header.extension.as_ref();
         let is_witness =
             |node: Instance| extension.is_some_and(|it| it.witnesses.contains(&node.0));
-        let mut running = self.running(mesh);
-        !running.any(|it| is_known || is_witness(it))
+        let has_kept_running = self.running(mesh).any(|it| is_known || is_witness(it));
+        !has_kept_running
     }
 
     /// Ends a starting node's wait for the other members, if all expected members have sent their
@@ -134,11 +134,14 @@ impl Start {
         absences: &Absences,
         now: Time,
     ) -> Option<Meeting> {
-        let until = self.waits_until.filter(|_| self.knows_members)?;
+        let until = self.waits_until?;
+        if !self.knows_members {
+            return None;
+        }
         let remembered = self.rows.header.members.keys();
         let is_reboot = self.is_reboot(mesh, absences);
         let is_running = self.running(mesh).next().is_some();
-        let is_known = |name: &str| members.is_live(name) || is_running && absences.knows(name);
+        let is_known = |name: &str| members.is_live(name) || (is_running && absences.knows(name));
         let expects_all = is_reboot && !absences.is_superseded();
         let missing: Vec<_> = remembered
             .filter(|it| expects_all && !is_known(it))
@@ -240,7 +243,7 @@ fn work_of(partition: &PartitionRows) -> usize {
         .topics
         .values()
         .flat_map(|it| &it.entries)
-        .map(|it| it.1.message.as_ref().map_or(0, Bytes::len))
+        .map(|(_, row)| row.message.as_ref().map_or(0, Bytes::len))
         .map(|bytes| 1 + bytes / BYTES_PER_ROW)
         .sum()
 }

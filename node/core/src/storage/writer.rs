@@ -285,10 +285,12 @@ impl Storage {
         });
         self.sequence = rows.header.sequence;
 
-        let is_replicated = match mesh.live().iter().any(|it| mesh.has_disk(*it)) {
-            true => Some(true),
-            false if rows.header.members.is_empty() || rows.has_new_data() => Some(false),
-            false => None,
+        let is_replicated = if mesh.live().iter().any(|it| mesh.has_disk(*it)) {
+            Some(true)
+        } else if rows.header.members.is_empty() || rows.has_new_data() {
+            Some(false)
+        } else {
+            None
         };
         Batch {
             rows,
@@ -304,8 +306,9 @@ impl Storage {
             self.phase = Phase::Idle;
             let has_withdrawn = mesh.own_standby() == Some(Standby::DiskFailing);
             let ended = self.shortage.take_if(|it| !has_withdrawn || it.is_over());
-            self.was_full_at_bytes
-                .take_if(|_| has_withdrawn && ended.is_some());
+            if has_withdrawn && ended.is_some() {
+                self.was_full_at_bytes = None;
+            }
             if self.lacks_room() {
                 self.header_at = self.header_at.min(now + SHORTAGE_CHECK_EVERY);
             }
@@ -359,9 +362,11 @@ impl Storage {
         }
         self.rules_version = rules.changes();
         self.rules_at = now + HEADER_EVERY;
-        if std::mem::replace(&mut self.rules, rules.to_stored(now)) != self.rules {
+        let encoded = rules.to_stored(now);
+        if encoded != self.rules {
             self.header_at = now;
         }
+        self.rules = encoded;
     }
 
     pub(super) fn note_news(&mut self, mesh: &Mesh, from: Instance, news: &DiskNews, now: Time) {
@@ -426,7 +431,8 @@ impl Storage {
             self.phase = Phase::Idle;
         }
 
-        if self.members.note_disks(&context.mesh) || was_set(self.written, clocks) {
+        let has_new_disk = self.members.note_disks(&context.mesh);
+        if has_new_disk || was_set(self.written, clocks) {
             self.header_at = context.now;
         }
         self.groups.update(&mut patterns.router, self.is_leaving);

@@ -50,7 +50,9 @@ impl Answers {
     }
 
     pub(super) fn is_hurried(&self, node: Instance, partition: PartitionId) -> bool {
-        (self.open.get(&node)).is_some_and(|it| it.hurried.contains(partition))
+        self.open
+            .get(&node)
+            .is_some_and(|it| it.hurried.contains(partition))
     }
 
     /// Puts a new owner's claim aside until this node has loaded the values from its disk. See
@@ -171,12 +173,17 @@ impl Answers {
             return;
         };
         let (found, _) = copies.values().partitions_with(&prefix, &answer.pending);
-        let mut blank = answer.pending.without(&found).without(&context.mine);
-        blank.subtract(copies.ownership().lacking());
+        let mut without_matches = answer.pending.without(&found).without(&context.mine);
+        without_matches.subtract(copies.ownership().lacking());
         // Leave out the partitions whose copy this node has handed off meanwhile. They look empty
         // here, but another node may have matching topics.
-        let blank = blank.iter().filter(|it| copies.log(*it).is_some());
-        context.send(from, Message::Searched(term, prefix, blank.collect()));
+        let without_matches = without_matches
+            .iter()
+            .filter(|it| copies.log(*it).is_some());
+        context.send(
+            from,
+            Message::Searched(term, prefix, without_matches.collect()),
+        );
         if found.len() <= MOST_HURRIED {
             self.hurry(context, from, &found);
         }
@@ -205,10 +212,10 @@ impl Answers {
         });
     }
 
-    /// Stops answering the claims of the nodes for which `stays` is false. A node that still needs
+    /// Stops answering the claims of the nodes for which `keep` is false. A node that still needs
     /// an answer repeats its claim.
-    pub(super) fn retain(&mut self, stays: impl Fn(Instance) -> bool) {
-        self.open.retain(|node, _| stays(*node));
+    pub(super) fn retain(&mut self, keep: impl Fn(Instance) -> bool) {
+        self.open.retain(|node, _| keep(*node));
     }
 }
 

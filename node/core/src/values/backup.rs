@@ -37,7 +37,10 @@ pub(super) fn read(
         if owned.contains(partition)
             && let Some(rows) = values.backup_rows(name, page.header.clocks, now)
         {
-            let messages = rows.entries.iter().filter_map(|it| it.1.message.as_ref());
+            let messages = rows
+                .entries
+                .iter()
+                .filter_map(|(_, row)| row.message.as_ref());
             cost += messages.map(Bytes::len).sum::<usize>();
             let topics = &mut page.partitions.entry(partition).or_default().topics;
             topics.insert(name.to_bytes(), rows);
@@ -62,7 +65,7 @@ pub(super) fn add(
     now: Time,
 ) -> Additions {
     let mut added = Additions::default();
-    for (name, rows) in partitions.into_iter().flat_map(|it| it.1.topics) {
+    for (name, rows) in partitions.into_iter().flat_map(|(_, rows)| rows.topics) {
         let partition = PartitionId::of_topic(&name);
         if readable.contains(partition) {
             let topic = topic_entries(&name, rows, clocks);

@@ -23,7 +23,8 @@ impl Budget {
     /// Whether the budget has room for more work now. If not, sets a deadline for resuming the
     /// work.
     pub(super) fn allows(&mut self, now: Time) -> bool {
-        if now != self.step && self.spent < STEP_TOPICS || now >= self.step + LONGEST_STEP {
+        let has_ended_early = now != self.step && self.spent < STEP_TOPICS;
+        if has_ended_early || now >= self.step + LONGEST_STEP {
             self.step = now;
             self.spent = 0;
         }

@@ -37,7 +37,7 @@ pub(super) struct Claims {
     /// The partitions that this node has claimed and not yet taken over.
     partitions: PartitionSet,
     /// The peers that have not completely answered this node's current claim.
-    waiting: BTreeMap<Instance, Awaited>,
+    waiting: BTreeMap<Instance, PendingAnswer>,
     /// The partitions whose copies peers should send first, because reads or writes wait for them.
     hurried: PartitionSet,
     asked_at: Time,
@@ -47,7 +47,7 @@ pub(super) struct Claims {
     /// When a peer that has yet to finish answering the claim last sent a part of its answer, or a
     /// piece of any copy. The claim's timeout counts from this time.
     heard_at: Awake,
-    patience: Time,
+    busy_retry_after: Time,
     refused: PartitionSet,
     /// When to claim again the partitions that a peer has refused to give up.
     retry_at: Option<Time>,
@@ -61,21 +61,25 @@ pub(super) struct Claims {
 
 /// The part of a node's answer to a claim that is still missing.
 #[derive(Debug, Default)]
-struct Awaited {
+struct PendingAnswer {
     partitions: PartitionSet,
     /// Whether the peer has sent a partial answer to the claim. Only then can it be asked to send
     /// some copies first (`Hurry`), or to search them for a prefix (`Search`).
     has_begun: bool,
     /// For each topic prefix that this node has asked the peer about: the claimed partitions in
     /// which the peer has no matching topic, or `None` until it replies.
-    blank: BTreeMap<Vec<u8>, Option<PartitionSet>>,
+    without_matches: BTreeMap<Vec<u8>, Option<PartitionSet>>,
 }
 
 impl LastValues {
     /// The live peers that did not answer in time when this node took partitions over. They may
     /// still have values of those partitions.
     pub(crate) fn overdue(&self) -> BTreeSet<Instance> {
-        self.claims.unanswered.keys().map(|it| it.0).collect()
+        self.claims
+            .unanswered
+            .keys()
+            .map(|(node, _)| *node)
+            .collect()
     }
 }
 
@@ -120,18 +124,18 @@ impl Claims {
             earlier.subtract(&partitions);
         }
 
-        let awaited = || Awaited {
+        let pending = || PendingAnswer {
             partitions: partitions.clone(),
-            ..Awaited::default()
+            ..PendingAnswer::default()
         };
         self.waiting = (context.mesh.live().iter())
-            .map(|it| (*it, awaited()))
+            .map(|it| (*it, pending()))
             .collect();
         self.hurried = self.hurried.and(&partitions);
         self.partitions = partitions;
         self.refused = PartitionSet::default();
         self.received_at = context.now;
-        self.patience = BUSY_CLAIM_RETRY_AFTER;
+        self.busy_retry_after = BUSY_CLAIM_RETRY_AFTER;
         self.heard_at = context.awake_time();
 
         context.decisions.note(|| {
@@ -153,23 +157,25 @@ impl Claims {
 
     /// Sends the open claim to a node, if its answer is missing.
     pub(super) fn ask_one(&self, context: &mut Context, node: Instance) {
-        if let Some(awaited) = self.waiting.get(&node).filter(|_| self.is_open()) {
+        if self.is_open()
+            && let Some(pending) = self.waiting.get(&node)
+        {
             let term = self.current;
-            let partitions = awaited.partitions.and(&self.partitions);
+            let partitions = pending.partitions.and(&self.partitions);
             context.send(node, Message::Claim { term, partitions });
         }
     }
 
     /// Repeats the open claim if its answers are overdue.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
-        for awaited in self.waiting.values_mut() {
-            awaited.blank.retain(|_, it| it.is_some());
+        for pending in self.waiting.values_mut() {
+            pending.without_matches.retain(|_, it| it.is_some());
         }
         let last = self.asked_at.max(self.received_at);
         if context.now.saturating_sub(last) >= CLAIM_RETRY_AFTER {
             self.ask(context);
-        } else if context.now.saturating_sub(self.asked_at) >= self.patience {
-            self.patience = self.patience.saturating_mul(2);
+        } else if context.now.saturating_sub(self.asked_at) >= self.busy_retry_after {
+            self.busy_retry_after = self.busy_retry_after.saturating_mul(2);
             self.ask(context);
         }
     }
@@ -186,13 +192,13 @@ impl Claims {
             self.remind(context);
         }
         if self.is_open() && context.awake_time() >= self.heard_at + CLAIM_TIMEOUT {
-            for (node, awaited) in std::mem::take(&mut self.waiting) {
+            for (node, pending) in std::mem::take(&mut self.waiting) {
                 context.decisions.note(|| {
                     let name = context.mesh.describe(node);
                     format!("values: goes on without the answer of {name} to the claim")
                 });
                 self.unanswered
-                    .insert((node, self.current), awaited.partitions);
+                    .insert((node, self.current), pending.partitions);
             }
         }
     }
@@ -233,14 +239,18 @@ impl Claims {
         term: Term,
         granted: &PartitionSet,
     ) {
-        let Some(awaited) = self.waiting.get_mut(&from).filter(|_| term == self.current) else {
+        if term != self.current {
+            return;
+        }
+        let Some(pending) = self.waiting.get_mut(&from) else {
             return;
         };
         self.received_at = context.now;
         self.heard_at = context.awake_time();
-        awaited.partitions.subtract(granted);
-        if !std::mem::replace(&mut awaited.has_begun, true) {
-            awaited.hurry(context, from, &self.hurried);
+        pending.partitions.subtract(granted);
+        if !pending.has_begun {
+            pending.has_begun = true;
+            pending.hurry(context, from, &self.hurried);
         }
     }
 
@@ -251,9 +261,17 @@ impl Claims {
         context: &mut Context,
         partitions: impl Iterator<Item = PartitionId>,
     ) {
-        let new: PartitionSet = partitions.filter(|it| self.hurried.insert(*it)).collect();
-        for (node, awaited) in self.waiting.iter().filter(|it| it.1.has_begun) {
-            awaited.hurry(context, *node, &new);
+        let mut new = PartitionSet::default();
+        for partition in partitions {
+            if self.hurried.insert(partition) {
+                new.insert(partition);
+            }
+        }
+
+        for (node, pending) in &self.waiting {
+            if pending.has_begun {
+                pending.hurry(context, *node, &new);
+            }
         }
     }
 
@@ -267,42 +285,48 @@ impl Claims {
         among: &PartitionSet,
     ) -> PartitionSet {
         let claimed = among.and(&self.partitions).without(&self.refused);
-        let mut blank = claimed.clone();
-        for (node, awaited) in &mut self.waiting {
-            let mut unknown = awaited.partitions.and(&claimed);
-            match awaited.blank.get(prefix) {
+        let mut without_matches = claimed.clone();
+        for (node, pending) in &mut self.waiting {
+            let mut unknown = pending.partitions.and(&claimed);
+            match pending.without_matches.get(prefix) {
                 Some(Some(known)) => unknown.subtract(known),
-                None if awaited.has_begun && !unknown.is_empty() => {
-                    if awaited.blank.len() >= MOST_SEARCHES {
-                        awaited.blank.clear();
+                None if pending.has_begun && !unknown.is_empty() => {
+                    if pending.without_matches.len() >= MOST_SEARCHES {
+                        pending.without_matches.clear();
                     }
-                    awaited.blank.insert(prefix.to_vec(), None);
+                    pending.without_matches.insert(prefix.to_vec(), None);
                     context.send(*node, Message::Search(self.current, prefix.to_vec()));
                 }
                 _ => {}
             }
-            blank.subtract(&unknown);
+            without_matches.subtract(&unknown);
         }
 
         // Keep the read waiting for partitions whose claim a peer has not answered in time. That
         // peer may have matching topics, and the warning about missing data may not be in effect
         // yet.
-        self.unanswered.values().for_each(|it| blank.subtract(it));
-        blank
+        for partitions in self.unanswered.values() {
+            without_matches.subtract(partitions);
+        }
+        without_matches
     }
 
-    /// Notes a peer's reply that its copies of the `blank` partitions have no topic with `prefix`.
-    /// A read of that prefix need not wait for those copies.
+    /// Notes a peer's reply that its copies of the partitions `without_matches` have no topic with
+    /// `prefix`. A read of that prefix need not wait for those copies.
     pub(super) fn handle_searched(
         &mut self,
         from: Instance,
         term: Term,
         prefix: Vec<u8>,
-        blank: PartitionSet,
+        without_matches: PartitionSet,
     ) {
-        let awaited = self.waiting.get_mut(&from).filter(|_| term == self.current);
-        if let Some(awaited) = awaited.filter(|it| it.blank.len() <= MOST_SEARCHES) {
-            awaited.blank.insert(prefix, Some(blank));
+        if term == self.current
+            && let Some(pending) = self.waiting.get_mut(&from)
+            && pending.without_matches.len() <= MOST_SEARCHES
+        {
+            pending
+                .without_matches
+                .insert(prefix, Some(without_matches));
         }
     }
 
@@ -386,8 +410,8 @@ impl Claims {
             return None;
         }
         let mut granted = self.partitions.without(&self.refused);
-        for awaited in self.waiting.values() {
-            granted.subtract(&awaited.partitions);
+        for pending in self.waiting.values() {
+            granted.subtract(&pending.partitions);
         }
         if self.waiting.is_empty() {
             self.cancel()
@@ -399,10 +423,10 @@ impl Claims {
 
     /// Adds a wait for each peer whose answer to a claim is missing.
     pub(super) fn list_waits(&self, context: &Context, waits: &mut Vec<Wait>) {
-        for (node, awaited) in self.waiting.iter().filter(|_| self.is_open()) {
+        for (node, pending) in self.waiting.iter().filter(|_| self.is_open()) {
             let name = context.mesh.describe(*node);
             let text = format!("values: the claim waits for the answer and the copies of {name}");
-            waits.push(Wait::at(awaited.partitions.len() as u64, text));
+            waits.push(Wait::at(pending.partitions.len() as u64, text));
         }
         for (node, _) in self.unanswered.keys() {
             let name = context.mesh.describe(*node);
@@ -428,7 +452,7 @@ impl Claims {
     }
 }
 
-impl Awaited {
+impl PendingAnswer {
     fn hurry(&self, context: &mut Context, node: Instance, wanted: &PartitionSet) {
         let wanted = wanted.and(&self.partitions);
         if !wanted.is_empty() {

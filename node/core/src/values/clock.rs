@@ -87,16 +87,18 @@ impl Readings {
         let next_at = *self
             .next_at
             .get_or_insert(context.now + FIRST_READING_AFTER);
-        let has_stepped = clock.is_set && clock.start() > self.start.after(ANNOUNCED_CLOCK_JUMP);
-        if next_at <= context.now || has_stepped {
+        let has_jumped = clock.is_set && clock.start() > self.start.after(ANNOUNCED_CLOCK_JUMP);
+        if next_at <= context.now || has_jumped {
             clock.is_set = true;
             self.next_at = Some(context.now + READING_EVERY);
             self.start = clock.start();
             self.due.retain(|it| context.mesh.is_live(*it));
-            let peers = if std::mem::replace(&mut self.has_begun, true) && !has_stepped {
-                context.mesh.clock_followers()
-            } else {
+            let is_first = !self.has_begun;
+            self.has_begun = true;
+            let peers = if is_first || has_jumped {
                 BTreeSet::from_iter(context.mesh.live().clone())
+            } else {
+                context.mesh.clock_followers()
             };
             for peer in peers {
                 self.send(context, clock, peer);

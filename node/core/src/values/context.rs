@@ -31,12 +31,12 @@ pub(super) struct Context {
     messages: BTreeMap<Instance, VecDeque<Message>>,
     /// For each peer that waits for the answer to a barrier: how many queued messages must still be
     /// sent to it before that answer.
-    ahead: BTreeMap<Instance, usize>,
+    before_barrier: BTreeMap<Instance, usize>,
     /// For each peer, the short control messages that are sent before its queued records and
     /// copies.
     urgent: BTreeMap<Instance, VecDeque<Message>>,
     /// For each peer, the bytes in its last queued `Append`, to which further records can be added.
-    open: BTreeMap<Instance, usize>,
+    append_bytes: BTreeMap<Instance, usize>,
     pub(super) transfers: Transfers,
     outputs: VecDeque<Output>,
     pub(super) decisions: Decisions,
@@ -52,9 +52,9 @@ impl Context {
             mine: PartitionSet::default(),
             orphaned: PartitionSet::default(),
             messages: BTreeMap::new(),
-            ahead: BTreeMap::new(),
+            before_barrier: BTreeMap::new(),
             urgent: BTreeMap::new(),
-            open: BTreeMap::new(),
+            append_bytes: BTreeMap::new(),
             transfers: Transfers::default(),
             outputs: VecDeque::new(),
             decisions: Decisions::default(),
@@ -104,8 +104,7 @@ impl Context {
     /// Whether this node may soon own any of these partitions: the ring assigns one to it, or the
     /// owner of one has gone.
     pub(super) fn may_get(&self, partitions: &PartitionSet) -> bool {
-        let soon = [&self.mine, &self.orphaned];
-        soon.iter().any(|it| !it.and(partitions).is_empty())
+        !self.mine.and(partitions).is_empty() || !self.orphaned.and(partitions).is_empty()
     }
 
     /// Whether a node has been gone for so long that it will not send its messages again.
@@ -187,7 +186,7 @@ impl Context {
         let all = if message.is_urgent() {
             &mut self.urgent
         } else {
-            self.open.remove(&to);
+            self.append_bytes.remove(&to);
             &mut self.messages
         };
         let waiting = all.entry(to).or_default();
@@ -200,8 +199,10 @@ impl Context {
     /// Queues a record for a replica, in one message with the preceding records if there is room.
     pub(super) fn replicate(&mut self, to: Instance, record: Stamped) {
         let bytes = record.logged.record.body.len();
-        if let Some(open) = self.open.get_mut(&to).filter(|it| **it < MOST_BYTES) {
-            *open += bytes;
+        if let Some(queued) = self.append_bytes.get_mut(&to)
+            && *queued < MOST_BYTES
+        {
+            *queued += bytes;
             let last = self.messages.get_mut(&to).and_then(VecDeque::back_mut);
             if let Some(Message::Append(all)) = last
                 && all.len() < MOST_RECORDS
@@ -210,7 +211,7 @@ impl Context {
             }
         }
         self.send(to, Message::Append(vec![record]));
-        self.open.insert(to, bytes);
+        self.append_bytes.insert(to, bytes);
     }
 
     /// The next urgent message for a node. Urgent messages overtake records and copies.
@@ -220,22 +221,23 @@ impl Context {
 
     /// Takes the next message from a peer's ordinary queue, which excludes urgent messages.
     pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
-        self.ahead
+        self.before_barrier
             .entry(to)
             .and_modify(|it| *it = it.saturating_sub(1));
         self.messages.get_mut(&to)?.pop_front()
     }
 
     pub(super) fn note_barrier(&mut self, to: Instance) {
-        self.ahead
+        self.before_barrier
             .retain(|node, _| self.messages.contains_key(node));
-        self.ahead
+        self.before_barrier
             .insert(to, self.messages.get(&to).map_or(0, VecDeque::len));
     }
 
     pub(super) fn may_answer_barrier(&self, to: Instance) -> bool {
         let has_urgent = self.urgent.get(&to).is_some_and(|it| !it.is_empty());
-        !has_urgent && (self.ahead.get(&to) <= Some(&0) || !self.is_sending(to))
+        let remaining = self.before_barrier.get(&to).copied().unwrap_or(0);
+        !has_urgent && (remaining == 0 || !self.is_sending(to))
     }
 
     /// Whether messages are queued for a peer, not counting the urgent ones that overtake the
@@ -287,7 +289,7 @@ impl Context {
         self.messages.remove(&to);
         self.urgent.remove(&to);
         self.transfers.retain(|node| node != to);
-        self.open.remove(&to);
+        self.append_bytes.remove(&to);
     }
 
     /// Whether messages or copies wait for a node that is alive.

@@ -112,8 +112,10 @@ impl Copies {
 
     /// The term of a partition's owner, as far as this node knows it.
     pub(super) fn term(&self, partition: PartitionId) -> Option<Term> {
-        let log = self.log(partition).filter(|_| !self.owns(partition));
-        log.map(|it| it.term).or(self.ownership.term(partition))
+        match self.log(partition) {
+            Some(log) if !self.owns(partition) => Some(log.term),
+            _ => self.ownership.term(partition),
+        }
     }
 
     /// Makes this node the owner of a partition. Returns its term as the owner: that of the
@@ -166,8 +168,10 @@ impl Copies {
     /// Call it when no peer can link to this node, because no claim can arrive then.
     pub(super) fn yield_unassigned(&mut self, context: &Context) {
         for partition in self.ownership.owned().clone().iter() {
-            let owner = context.owner_of(partition).filter(|it| *it != context.me);
-            if let Some((owner, term)) = owner.zip(self.term(partition)) {
+            if let Some(owner) = context.owner_of(partition)
+                && owner != context.me
+                && let Some(term) = self.term(partition)
+            {
                 self.yield_to(partition, owner, term);
             }
         }
@@ -236,9 +240,10 @@ impl Copies {
             return ReplicaAck::Outdated;
         };
 
-        if std::mem::replace(&mut replica.is_complete, true) {
+        if replica.is_complete {
             ReplicaAck::Current
         } else {
+            replica.is_complete = true;
             ReplicaAck::Completing
         }
     }
@@ -267,8 +272,11 @@ impl Copies {
             }
 
             if entry.logged.first > stored {
-                self.own_records += u64::from(record.origin == context.me);
-                is_behind |= !self.values.store(record, entry.stamp, context.now);
+                if record.origin == context.me {
+                    self.own_records += 1;
+                }
+                let is_latest = self.values.store(record, entry.stamp, context.now);
+                is_behind |= !is_latest;
             }
 
             let mut header = record.header;
@@ -295,10 +303,8 @@ impl Copies {
             });
         }
 
-        if let Some(term) = self
-            .ownership
-            .term(partition)
-            .filter(|_| log.stored > stored)
+        if log.stored > stored
+            && let Some(term) = self.ownership.term(partition)
         {
             let version = Version::new(context.me, term, log.stored);
             self.values.note_version(partition, version);
@@ -316,8 +322,10 @@ impl Copies {
         record: LastRecord,
         mark: Mark,
     ) -> bool {
-        let log = self.logs.get_mut(&partition);
-        log.is_some_and(|log| mark(log, record.origin, record.number, record.receivers))
+        let Some(log) = self.logs.get_mut(&partition) else {
+            return false;
+        };
+        mark(log, record.origin, record.number, record.receivers)
     }
 
     /// Takes the answers that are due to origins whose records this owner has decided not to
@@ -330,18 +338,21 @@ impl Copies {
     /// Tells replicas which records are delivered, so that they skip them if they become the owner.
     pub(super) fn report_finished(&mut self, context: &mut Context) {
         let mut finished: BTreeMap<Instance, Vec<(PartitionId, LogSeq)>> = BTreeMap::new();
-        let is_still_busy = |partition: &PartitionId| {
-            let Some(log) = self.logs.get_mut(partition) else {
-                return false;
+        let mut still_busy = PartitionSet::default();
+        for partition in self.busy.iter() {
+            let Some(log) = self.logs.get_mut(&partition) else {
+                continue;
             };
             log.compact();
             if let Some(replica) = log.replica {
-                let up_to = (*partition, log.finished());
+                let up_to = (partition, log.finished());
                 finished.entry(replica.node).or_default().push(up_to);
             }
-            !log.unfinished.is_empty()
-        };
-        self.busy = self.busy.iter().filter(is_still_busy).collect();
+            if !log.unfinished.is_empty() {
+                still_busy.insert(partition);
+            }
+        }
+        self.busy = still_busy;
         for (replica, records) in finished {
             context.send(replica, Message::Finished(records));
         }
@@ -351,10 +362,13 @@ impl Copies {
     pub(super) fn append(&mut self, from: Instance, stamped: Stamped, now: Time) -> bool {
         let logged = &stamped.logged;
         let partition = stamped.logged.record.partition();
-        let log = self.logs.get_mut(&partition).filter(|log| {
-            log.is_replica_of(from) && logged.is_sound() && logged.first == log.last + 1
-        });
-        let Some(log) = log else { return false };
+        let Some(log) = self.logs.get_mut(&partition) else {
+            return false;
+        };
+        let is_next = log.is_replica_of(from) && logged.is_sound() && logged.first == log.last + 1;
+        if !is_next {
+            return false;
+        }
 
         invariant(
             "only a node that is not the owner appends as a replica",
@@ -372,10 +386,13 @@ impl Copies {
 
     /// Drops from this node's replica logs the records that their owner reports as delivered.
     pub(super) fn forget_finished(&mut self, from: Instance, records: Vec<(PartitionId, LogSeq)>) {
-        records.iter().for_each(|it| self.logs.prefetch(it.0));
+        for (partition, _) in &records {
+            self.logs.prefetch(*partition);
+        }
         for (partition, number) in records {
-            let log = self.logs.get_mut(&partition);
-            if let Some(log) = log.filter(|log| log.is_replica_of(from)) {
+            if let Some(log) = self.logs.get_mut(&partition)
+                && log.is_replica_of(from)
+            {
                 log.forget_finished(number);
             }
         }
@@ -469,7 +486,7 @@ impl Copies {
             term, last, stored, ..
         } = whole.end;
         let version = (last > stored).then(|| Version::new(whole.from, term, last));
-        let precedence = Precedence::Theirs(version);
+        let precedence = Precedence::Remote(version);
         let is_changed = self
             .values
             .merge_with(partition, whole.contents, precedence, now);

@@ -34,7 +34,7 @@ impl LastValues {
             Message::Merged(receipts) if receipts.is_empty() => self.progress_reports += 1,
             Message::Merged(receipts) => {
                 offers.handle_receipts(context, copies, from, receipts);
-                offers.forget_spare(context, copies, &mut self.chores);
+                offers.forget_spare(context, copies, &mut self.background_budget);
             }
             Message::Dismissed(partitions) => self.handle_dismissed(from, &partitions),
             Message::Finished(records) => copies.forget_finished(from, records),
@@ -52,8 +52,8 @@ impl LastValues {
             Message::Search(term, prefix) => {
                 self.answers.search(context, copies, from, term, prefix)
             }
-            Message::Searched(term, prefix, blank) => {
-                claims.handle_searched(from, term, prefix, blank);
+            Message::Searched(term, prefix, without_matches) => {
+                claims.handle_searched(from, term, prefix, without_matches);
                 self.fetches.retry(context, copies, claims);
             }
             Message::Claimed { term, refused } => {
@@ -116,16 +116,18 @@ impl LastValues {
 
     fn handle_hurry(&mut self, from: Instance, wanted: &PartitionSet) {
         self.answers.hurry(&mut self.context, from, wanted);
-        wanted
-            .iter()
-            .for_each(|it| self.copies.values_mut().hurry_rows(it));
+        for partition in wanted.iter() {
+            self.copies.values_mut().hurry_rows(partition);
+        }
     }
 
     fn handle_ask_offered(&mut self, from: Instance, number: Term, asked: &PartitionSet) {
-        if !self.is_restoring
-            && self
-                .offers
-                .are_sent(&self.context, &self.copies, from, asked)
+        if self.is_restoring {
+            return;
+        }
+        if self
+            .offers
+            .are_sent(&self.context, &self.copies, from, asked)
         {
             self.context.send(from, Message::Offered(number));
         }
@@ -152,7 +154,7 @@ impl LastValues {
         let whole = self.incoming.finish(from, partition, end, offer, now);
         let is_delta = whole.as_ref().is_some_and(|it| it.basis.is_some());
         let whole = whole.filter(|it| self.has_basis(it));
-        if let Some(offer) = offer.filter(|_| is_delta) {
+        if is_delta && let Some(offer) = offer {
             let is_equal = whole.is_some();
             self.context.reply(
                 from,
@@ -177,13 +179,13 @@ impl LastValues {
     fn has_basis(&self, whole: &Whole) -> bool {
         let copies = &self.copies;
         let now = self.context.now;
-        let has_it = match whole.basis {
+        let has_omitted_data = match whole.basis {
             None => return true,
-            Some(Basis::Digest(it)) => copies.values().has_digest(whole.partition, it, now),
+            Some(Basis::Digest(digest)) => copies.values().has_digest(whole.partition, digest, now),
             Some(Basis::Replica) => whole.is_replica && self.replicas.is_current(copies, whole),
             Some(Basis::Piece) => false,
         };
-        has_it && self.room.takes_delta(copies, whole)
+        has_omitted_data && self.room.takes_delta(copies, whole)
     }
 
     fn handle_copy(&mut self, mut whole: Whole, offer: Option<OfferSeq>) {
@@ -213,9 +215,10 @@ impl LastValues {
     fn handle_ack(&mut self, from: Instance, stream: ReplicationSeq, count: u64) {
         let context = &mut self.context;
         let copies = &mut self.copies;
-        let are_waiting = !self.fetches.is_empty() && !copies.ownership().withheld().is_empty();
+        let has_waiting_fetches =
+            !self.fetches.is_empty() && !copies.ownership().withheld().is_empty();
         self.owner.handle_ack(context, copies, from, stream, count);
-        if are_waiting {
+        if has_waiting_fetches {
             self.check_claims();
         }
     }
@@ -226,7 +229,9 @@ impl LastValues {
         let replicas = &mut self.replicas;
         let owner = &mut self.owner;
         let offers = &mut self.offers;
-        partitions.iter().for_each(|it| self.claims.note_term(it.1));
+        for (_, term) in &partitions {
+            self.claims.note_term(*term);
+        }
         owner.handle_superseded(context, copies, replicas, offers, from, partitions);
         self.review();
         self.offers.send_due(&mut self.context, &self.copies);

@@ -115,29 +115,31 @@ impl Fetches {
         let mut wanted = readable(context, copies, claims, &fetch, &found);
         let may_get_others = context.may_get(&fetch.partitions.without(&wanted));
         let is_get = fetch.id.kind() == FetchKind::Get;
-        let is_unsure = if is_get {
+        let may_be_outdated = if is_get {
             context.mesh.expects_copies()
         } else {
             context.mesh.was_away()
         };
         // Hold the request back while the requested values may still be moving to this node. If it
         // got an empty page instead, the reader would ask again and again.
-        let waits = wanted.is_empty() && may_get_others || is_unsure;
+        let waits = (wanted.is_empty() && may_get_others) || may_be_outdated;
         if waits && self.waiting.len() < MOST_WAITING {
             return self.waiting.push((from, fetch));
         }
 
         // Warn a get or a watcher's snapshot if values may be missing. An ordinary subscriber needs
         // no warning, because it gets the missing values later.
-        let is_snapshot = fetch.id.kind() == FetchKind::Snapshot;
-        if is_get && context.mesh.coverage() == Coverage::Partial
-            || is_snapshot && context.mesh.strict_coverage() != Coverage::Complete
-        {
+        let needs_warning = match fetch.id.kind() {
+            FetchKind::Get => context.mesh.coverage() == Coverage::Partial,
+            FetchKind::Snapshot => context.mesh.strict_coverage() != Coverage::Complete,
+            _ => false,
+        };
+        if needs_warning {
             let warning = Box::new(Page::warning(context.me, fetch.id));
             context.output(Inner::Page(from, warning));
         }
 
-        if is_unsure {
+        if may_be_outdated {
             wanted = PartitionSet::default();
         }
         let (mut page, work) = pages::read_page(context, copies, &fetch, &wanted, &found);
@@ -183,8 +185,8 @@ fn readable(
         return readable;
     }
 
-    let blank = moving.without(found).without(ownership.lacking());
-    readable.unite(&blank.and(&owned));
-    readable.unite(&claims.search(context, &fetch.prefix, &blank));
+    let without_matches = moving.without(found).without(ownership.lacking());
+    readable.unite(&without_matches.and(&owned));
+    readable.unite(&claims.search(context, &fetch.prefix, &without_matches));
     readable
 }

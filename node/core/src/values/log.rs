@@ -134,19 +134,25 @@ impl Entry {
     /// If this record was excluded from publishing, marks it as finished and returns the ack or
     /// failure for its origin.
     fn finish_skipped(&mut self, receivers: u32) -> Option<LastRecord> {
-        (self.progress == Progress::Skipped).then(|| {
-            self.progress = Progress::Finished;
-            LastRecord {
-                origin: self.logged.record.origin,
-                number: self.logged.record.header.last(),
-                receivers: match self.logged.record.is_empty() {
-                    // Report success (0 receivers) for an edge's write that has lost against a
-                    // later value. If it were reported as failed, the edge would resend it.
-                    true if is_of_edge(&self.logged.record) => 0,
-                    true => MISSED,
-                    false => receivers,
-                },
-            }
+        if self.progress != Progress::Skipped {
+            return None;
+        }
+        self.progress = Progress::Finished;
+
+        let record = &self.logged.record;
+        let receivers = if !record.is_empty() {
+            receivers
+        } else if is_of_edge(record) {
+            // Report success (0 receivers) for an edge's write that has lost against a later value.
+            // If it were reported as failed, the edge would resend it.
+            0
+        } else {
+            MISSED
+        };
+        Some(LastRecord {
+            origin: record.origin,
+            number: record.header.last(),
+            receivers,
         })
     }
 
@@ -200,8 +206,11 @@ impl Log {
             };
         }
 
-        if key_of(&record).is_some_and(|(key, _)| !self.unstored_keys.insert(key)) {
-            record.header.set_resent(true);
+        if let Some((key, _)) = key_of(&record) {
+            let is_new_key = self.unstored_keys.insert(key);
+            if !is_new_key {
+                record.header.set_resent(true);
+            }
         }
         let first = self.last + 1;
         let logged = Logged { first, record };
@@ -322,7 +331,7 @@ impl Log {
         self.unfinished.iter_mut().take(self.published).skip(start)
     }
 
-    /// Leaves it to the store to know the keys of the published records from index `start` on.
+    /// Forgets the keys of the published records from index `start` on. The store has them now.
     fn forget_keys(&mut self, start: usize) {
         if self.stored == self.last {
             return self.unstored_keys.clear();
@@ -347,15 +356,15 @@ impl Log {
     }
 
     fn mark(&mut self, origin: Instance, number: MessageSeq, receivers: u32, to: Progress) -> bool {
-        let is_it = |entry: &Entry| {
+        let is_wanted = |entry: &Entry| {
             let record = &entry.logged.record;
             record.origin == origin && record.header.last() == number
         };
         let start = self.after_finished.min(self.unfinished.len());
-        let behind = self.unfinished.iter().skip(start).position(is_it);
+        let behind = self.unfinished.iter().skip(start).position(is_wanted);
         let found = behind
             .map(|at| start + at)
-            .or_else(|| self.unfinished.iter().take(start).position(is_it));
+            .or_else(|| self.unfinished.iter().take(start).position(is_wanted));
         let Some(at) = found else { return false };
 
         let entry = self.unfinished.get_mut(at).expect("it was found");

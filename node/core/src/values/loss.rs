@@ -21,10 +21,10 @@ impl Loss {
     pub(super) fn date(known: Option<Self>, noted: NotedLoss, clock: &StampClock) -> Self {
         let offset = clock.start();
         let is_steady =
-            |it: &Self| (it.offset..it.offset.after(DRIFT_CORRECTION)).contains(&offset);
-        let stamp = match known.filter(|it| it.noted == noted && is_steady(it)) {
-            Some(it) => it.stamp,
-            None => clock.read(noted.at).before(noted.age),
+            |loss: &Self| (loss.offset..loss.offset.after(DRIFT_CORRECTION)).contains(&offset);
+        let stamp = match known {
+            Some(known) if known.noted == noted && is_steady(&known) => known.stamp,
+            _ => clock.read(noted.at).before(noted.age),
         };
         Self {
             noted,

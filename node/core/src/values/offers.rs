@@ -47,9 +47,8 @@ pub(super) struct Offers {
     /// The partitions whose copy is not yet completely sent to the owner, or may have been lost
     /// when a session ended.
     undelivered: PartitionSet,
-    /// For each owner: the earliest time to resend the copies that it has not confirmed, and the
-    /// next backoff.
-    retries: BTreeMap<Instance, (Time, Time)>,
+    /// For each owner, when to resend the copies that it has not confirmed.
+    retries: BTreeMap<Instance, Retry>,
     /// The partitions whose copies the owner has confirmed, and which this node is about to forget.
     spare: BTreeSet<PartitionId>,
     parked: Parked,
@@ -61,6 +60,14 @@ struct Cover {
     /// The number under which the copy is sent to the owner `node`; `None` once that owner is known
     /// to have the copy's data.
     offer: Option<OfferSeq>,
+}
+
+#[derive(Debug)]
+struct Retry {
+    /// The earliest time of the next resend.
+    at: Time,
+    /// The wait that follows the next resend.
+    backoff: Time,
 }
 
 impl Offers {
@@ -141,8 +148,8 @@ impl Offers {
     }
 
     /// Notes that this node has merged a copy from the owner `node`, as its replica. Schedules a
-    /// check of whether data must be sent back to that owner. None must if this node had no copy
-    /// before (`is_first`).
+    /// check of whether data must be sent back to that owner. There is nothing to send back if this
+    /// node had no copy before (`is_first`).
     pub(super) fn note_replica(
         &mut self,
         partition: PartitionId,
@@ -182,7 +189,7 @@ impl Offers {
             .covered
             .iter()
             .filter(|(_, it)| it.node == node && it.offer.is_some())
-            .map(|it| it.0)
+            .map(|(partition, _)| partition)
             .collect();
         self.undelivered.unite(&open);
         self.check_all_at(open.iter(), now + OFFER_RETRY_AFTER);
@@ -217,10 +224,13 @@ impl Offers {
             self.undelivered.insert(partition)
         };
         let known = self.covered.get(&partition).filter(|it| it.node == node);
-        let number = known.and_then(|it| it.offer).unwrap_or_else(|| {
-            self.last += 1;
-            self.last
-        });
+        let number = match known.and_then(|it| it.offer) {
+            Some(number) => number,
+            None => {
+                self.last += 1;
+                self.last
+            }
+        };
         let offer = Some(number);
         self.covered.insert(partition, Cover { node, offer });
         number
@@ -283,14 +293,14 @@ impl Offers {
 
         let mut busy = context.awaiting_copies();
         let mut repeated = BTreeSet::new();
-        let patient = self.retries.iter().filter(|(_, (at, _))| now < *at);
-        busy.extend(patient.map(|it| *it.0));
+        let backing_off = self.retries.iter().filter(|(_, retry)| now < retry.at);
+        busy.extend(backing_off.map(|(node, _)| *node));
 
         for partition in due {
             let log = copies.log(partition).filter(|_| !copies.owns(partition));
             // Cancel the scheduled sending if this node has no copy to hand off, or the partition
             // has no live owner. The next change of the members schedules it again.
-            let Some((log, node)) = log.zip(context.heir_of(partition)) else {
+            let (Some(log), Some(node)) = (log, context.heir_of(partition)) else {
                 self.due.remove(&partition);
                 continue;
             };
@@ -299,23 +309,30 @@ impl Offers {
             let is_covered = cover.is_some_and(|it| it.offer.is_none());
             let is_repeat = cover.is_some_and(|it| it.offer.is_some());
             let pieces_at = self.pieces_at.get(&node);
-            let may_be_next = is_covered && pieces_at.is_some_and(|at| now < *at + OFFER_DELAY);
+            let may_become_replica =
+                is_covered && pieces_at.is_some_and(|at| now < *at + OFFER_DELAY);
+            let must_wait = may_become_replica || (is_repeat && busy.contains(&node));
             if self.spare.contains(&partition) {
                 continue;
             }
 
             if is_covered && log.is_replica_of(node) {
                 self.due.remove(&partition);
-            } else if !(may_be_next || is_repeat && busy.contains(&node)) {
+            } else if !must_wait {
                 self.offer(context, copies, partition, node);
-                repeated.extend(is_repeat.then_some(node));
+                if is_repeat {
+                    repeated.insert(node);
+                }
             }
         }
 
         for node in repeated {
-            let (at, wait) = self.retries.entry(node).or_insert((now, OFFER_RETRY_AFTER));
-            *at = now + *wait;
-            *wait = MAX_OFFER_BACKOFF.min(2 * *wait);
+            let retry = self.retries.entry(node).or_insert(Retry {
+                at: now,
+                backoff: OFFER_RETRY_AFTER,
+            });
+            retry.at = now + retry.backoff;
+            retry.backoff = MAX_OFFER_BACKOFF.min(2 * retry.backoff);
         }
     }
 
@@ -345,14 +362,17 @@ impl Offers {
                 .covered
                 .get_mut(&partition)
                 .filter(|it| **it == Cover { node: from, offer });
-            let Some((cover, log)) = cover.zip(copies.log(partition)) else {
+            let (Some(cover), Some(log)) = (cover, copies.log(partition)) else {
                 continue;
             };
 
             assert!(!copies.owns(partition), "an owner has no offer");
             cover.offer = None;
-            self.retries
-                .insert(from, (context.now + OFFER_RETRY_AFTER, OFFER_RETRY_AFTER));
+            let retry = Retry {
+                at: context.now + OFFER_RETRY_AFTER,
+                backoff: OFFER_RETRY_AFTER,
+            };
+            self.retries.insert(from, retry);
 
             if receipt.is_replica {
                 if !log.is_replica_of(from) {
@@ -404,15 +424,17 @@ impl Offers {
 
     /// Whether this node has values that no other live node is known to have.
     pub(super) fn has_only_copies(&self, context: &Context, copies: &Copies) -> bool {
-        let is_unconfirmed = |partition: &PartitionId| {
-            if copies.owns(*partition) {
-                return !copies.replica(*partition).is_some_and(|it| it.is_complete);
+        let has_second_copy = |partition: PartitionId| {
+            if copies.owns(partition) {
+                return copies.replica(partition).is_some_and(|it| it.is_complete);
             }
-            let cover = self.covered.get(partition).filter(|it| it.offer.is_none());
-            !cover.is_some_and(|it| context.mesh.live().contains(&it.node))
+            self.covered
+                .get(&partition)
+                .is_some_and(|it| it.offer.is_none() && context.mesh.live().contains(&it.node))
         };
-        let mut unconfirmed = copies.partitions().filter(is_unconfirmed);
-        unconfirmed.any(|it| copies.values().topics_in(it) > 0)
+        copies
+            .partitions()
+            .any(|it| !has_second_copy(it) && copies.values().topics_in(it) > 0)
     }
 
     /// The copies that this node must hand off before it stops.

@@ -14,7 +14,7 @@ use super::refusals::Refusals;
 use super::replicas::Replicas;
 use super::replication::{Change, Replication};
 use super::stamping::{self, Arrival};
-use super::syncs::{Ack, Syncs};
+use super::syncs::{Ack, Syncs, Unanswered};
 use super::transfers::Purpose;
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
@@ -145,7 +145,11 @@ impl Owner {
         match copies.add(context, arrival) {
             (Added::Unfinished, _) => {}
             (Added::Finished(receivers), _) => {
-                let ack = Ack::Done(origin, number, receivers);
+                let ack = Ack::Done {
+                    origin,
+                    number,
+                    receivers,
+                };
                 hurry_replica(context, copies.log(partition), partition);
                 self.syncs.ack_when_synced(context, copies, partition, ack);
             }
@@ -153,7 +157,7 @@ impl Owner {
             (Added::New, log) if hurry_replica(context, Some(log), partition) => {}
             (Added::New, log) => {
                 // If the log has no replica yet, set one up. Its first copy includes this record.
-                let Some((replica, entry)) = log.replica.zip(log.unfinished.back()) else {
+                let (Some(replica), Some(entry)) = (log.replica, log.unfinished.back()) else {
                     return self.replicate(context, copies, replicas, partition);
                 };
                 context.replicate(replica.node, entry.stamped());
@@ -231,7 +235,11 @@ impl Owner {
         // Ack the record to its origin if this mesh delays acks for disks or `min-copies`. In other
         // meshes, the router has already sent the ack.
         if context.mesh.defers_acks() {
-            let ack = Ack::Done(origin, number, receivers);
+            let ack = Ack::Done {
+                origin,
+                number,
+                receivers,
+            };
             if is_plain {
                 context.output(Inner::AckToOrigin(origin, record))
             } else {
@@ -251,8 +259,10 @@ impl Owner {
         partition: PartitionId,
     ) {
         let node = context.replica_of(partition);
-        if let Some(before) = copies.replica(partition).filter(|it| Some(it.node) != node) {
-            self.replication.dismiss(before.node, partition);
+        if let Some(previous) = copies.replica(partition)
+            && Some(previous.node) != node
+        {
+            self.replication.dismiss(previous.node, partition);
         }
         invariant("a replica is at another node", || node != Some(context.me));
 
@@ -297,7 +307,8 @@ impl Owner {
         copies.set_replica(partition, Some(replica));
         let mut copy = copies.snapshot(partition, None, Scope::Topics(names), context.now);
         while !copy.is_sent() {
-            context.send(node, copy.next_piece().0);
+            let (message, _) = copy.next_piece();
+            context.send(node, message);
         }
         self.note_copy_sent(context, copies, partition, copy.last);
     }
@@ -426,7 +437,10 @@ impl Owner {
         // Plan a confirmation of the copy only if its sender does not count as dead. A dead sender
         // gets none and keeps resending, and each resend would cause another copy to the replica.
         let needs_receipt = context.mesh.is_awaited(from);
-        let is_new = needs_receipt && offer.is_some_and(|it| self.note_offer(partition, from, it));
+        let is_new = match offer {
+            Some(offer) if needs_receipt => self.note_offer(partition, from, offer),
+            _ => false,
+        };
         let is_first = copies.log(partition).is_none();
         let takes_log = !is_owned && copies.is_outranked_by(&whole);
         let is_changed = copies.merge(context, whole, takes_log);
@@ -467,7 +481,8 @@ impl Owner {
         let of_partition = (partition, Instance(0))..=(partition, Instance(u64::MAX));
         while let Some((&key, &offer)) = self.merged.range(of_partition.clone()).next() {
             self.merged.remove(&key);
-            let ack = Ack::Receipt(key.1, offer);
+            let (_, sender) = key;
+            let ack = Ack::Receipt(sender, offer);
             self.syncs.ack_when_synced(context, copies, partition, ack);
         }
     }
@@ -476,7 +491,7 @@ impl Owner {
     /// a replica, that it should sync its disk, and that its copies are merged here.
     pub(super) fn flush(&mut self, context: &mut Context, copies: &Copies) {
         self.replication.send_dismissals(context, copies);
-        self.syncs.send_requests(context, false);
+        self.syncs.send_requests(context, Unanswered::Await);
         self.syncs.send_receipts(context);
     }
 
@@ -490,7 +505,7 @@ impl Owner {
     pub(super) fn retain_live(&mut self, context: &Context) {
         self.replication.retain_live(context);
         self.merged
-            .retain(|key, _| context.mesh.live().contains(&key.1));
+            .retain(|(_, sender), _| context.mesh.live().contains(sender));
         let is_here = |node: &Instance| *node == context.me || context.mesh.live().contains(node);
         self.refusals.retain(is_here);
     }
@@ -503,12 +518,12 @@ pub(super) fn hurry_replica(
     log: Option<&Log>,
     partition: PartitionId,
 ) -> bool {
-    let replica = log.and_then(|it| it.replica).filter(|it| !it.is_complete);
-    replica.is_some_and(|replica| {
-        context
+    match log.and_then(|it| it.replica) {
+        Some(replica) if !replica.is_complete => context
             .transfers
-            .hurry(replica.node, Purpose::Replica(partition))
-    })
+            .hurry(replica.node, Purpose::Replica(partition)),
+        _ => false,
+    }
 }
 
 /// The owned partitions with a copy for which `selects(partition, replica's node)` is true.
@@ -516,7 +531,9 @@ fn owned_where(
     copies: &Copies,
     selects: impl Fn(PartitionId, Option<Instance>) -> bool,
 ) -> PartitionSet {
-    let owned = copies.partitions().filter(|it| copies.owns(*it));
-    let selected = owned.filter(|it| selects(*it, copies.replica(*it).map(|it| it.node)));
-    selected.collect()
+    let replica_node = |partition| copies.replica(partition).map(|it| it.node);
+    copies
+        .partitions()
+        .filter(|&partition| copies.owns(partition) && selects(partition, replica_node(partition)))
+        .collect()
 }

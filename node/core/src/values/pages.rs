@@ -73,7 +73,7 @@ pub(super) fn announce_start(context: &mut Context, copies: &Copies, to: Instanc
         let numbers = heard_in(context, copies, partition).into_iter();
         heard.extend(
             numbers
-                .filter(|it| it.1 != RETIRED)
+                .filter(|(_, number)| *number != RETIRED)
                 .map(|(origin, number)| LastHeard {
                     partition,
                     origin,
@@ -132,8 +132,11 @@ pub(super) fn read(
 ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
     let after = after.map_or(Bound::Unbounded, Bound::Excluded);
     let names = copies.values().names(prefix, after);
-    let owned = names.filter(|it| copies.owns(it.1));
-    let names: Vec<_> = owned.take(limit + 1).map(|it| it.0.to_bytes()).collect();
+    let owned = names.filter(|(_, partition)| copies.owns(*partition));
+    let names: Vec<_> = owned
+        .take(limit + 1)
+        .map(|(name, _)| name.to_bytes())
+        .collect();
     let mut read = Vec::new();
     let mut bytes = 0;
     let mut last = None;
@@ -172,20 +175,22 @@ pub(super) fn read_page(
     found: &PartitionSet,
 ) -> (Page, usize) {
     let is_get = fetch.id.kind() == FetchKind::Get;
+    let is_refresh = fetch.id.kind() == FetchKind::Refresh;
     let is_complete = context.mesh.is_complete(context.now);
     let mut builder = Builder {
         most_stamps: if is_get { 0 } else { MOST_STAMPS },
         // Include deletions for existing subscribers. If data may be missing, include them for a
         // new subscriber, too: its node needs them to skip older messages.
-        has_deletions: fetch.id.kind() == FetchKind::Refresh || !is_get && !is_complete,
+        has_deletions: is_refresh || (!is_get && !is_complete),
         ..Builder::default()
     };
 
-    let mut unread = match fetch.id.kind() == FetchKind::Refresh {
+    let mut unread = if is_refresh {
         // A refresh looks for values that subscribers have missed, and needs the origins' sequence
         // numbers in every partition. So also visit partitions without a matching topic.
-        true => wanted.clone(),
-        false => wanted.and(found),
+        wanted.clone()
+    } else {
+        wanted.and(found)
     };
     for partition in unread.clone().iter() {
         if builder.is_full() {
@@ -234,14 +239,14 @@ fn read_partition(
         let mut last = None;
         let values = copies.values_mut();
         let is_shown = !values.is_hidden(name) && (is_get || !values.is_feed(name));
-        let entries = is_shown
-            .then(|| values.entries(name, &fetch.prefix, now))
-            .into_iter()
-            .flatten();
-        for entry in entries.filter(|it| builder.has_deletions || !it.is_deletion()) {
-            builder.body.add(&entry.message);
-            count += 1;
-            last = Some(entry.stamp);
+        if is_shown {
+            for entry in values.entries(name, &fetch.prefix, now) {
+                if builder.has_deletions || !entry.is_deletion() {
+                    builder.body.add(&entry.message);
+                    count += 1;
+                    last = Some(entry.stamp);
+                }
+            }
         }
         if builder.stamps.len() < builder.most_stamps {
             builder.stamps.extend(last);
@@ -269,7 +274,7 @@ fn read_partition(
     if is_refresh || !names.is_empty() {
         let heard = heard_in(context, copies, partition)
             .into_iter()
-            .filter(|it| it.1 != RETIRED || builder.retired.insert(it.0))
+            .filter(|(origin, number)| *number != RETIRED || builder.retired.insert(*origin))
             .map(|(origin, number)| LastHeard {
                 partition,
                 origin,
@@ -288,8 +293,10 @@ fn heard_in(
     partition: PartitionId,
 ) -> BTreeMap<Instance, MessageSeq> {
     let mut heard = BTreeMap::from_iter(copies.values().last_seen(partition));
-    for (_, last) in heard.iter_mut().filter(|it| context.is_long_gone(*it.0)) {
-        *last = RETIRED;
+    for (origin, last) in &mut heard {
+        if context.is_long_gone(*origin) {
+            *last = RETIRED;
+        }
     }
     heard
 }

@@ -67,11 +67,13 @@ impl Parked {
     /// At intervals, asks the partitions' owners which topics are deleted, evicted or expired, so
     /// that this node's parked copies cannot bring their values back.
     pub(super) fn ask_owners(&mut self, context: &mut Context) {
-        if self.partitions.is_empty()
-            || !self
-                .parking
-                .take_ask_due(ASK_ENDED_TOPICS_EVERY, context.now)
-        {
+        if self.partitions.is_empty() {
+            return;
+        }
+        let is_due = self
+            .parking
+            .take_ask_due(ASK_ENDED_TOPICS_EVERY, context.now);
+        if !is_due {
             return;
         }
 
@@ -100,7 +102,12 @@ impl Endings {
 
     /// Answers the peers that have asked which topics of their parked copies are deleted, evicted
     /// or expired. Pauses when the work budget is used up, or a peer's link is busy with copies.
-    pub(super) fn tell(&mut self, context: &mut Context, copies: &Copies, budget: &mut Budget) {
+    pub(super) fn send_answers(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        budget: &mut Budget,
+    ) {
         self.0.retain(|to, partitions| {
             let is_busy = context.is_sending_copies(*to);
             while !is_busy

@@ -65,7 +65,7 @@ pub(super) struct Snapshot {
     /// the highest stamp of the topics that were removed completely, and the ancestry.
     head: Contents,
     /// The remaining entries of a topic that did not fit into the previous piece.
-    begun: Option<TopicEntries>,
+    split_topic: Option<TopicEntries>,
     topics: IntoIter<TopicEntries>,
     keys: IntoIter<Key>,
     records: IntoIter<Stamped>,
@@ -81,7 +81,7 @@ impl Snapshot {
             compared,
             partition: all.partition,
             index: 0,
-            begun: None,
+            split_topic: None,
             topics: std::mem::take(&mut all.contents.topics).into_iter(),
             keys: std::mem::take(&mut all.contents.keys).into_iter(),
             head: all.contents,
@@ -99,7 +99,8 @@ impl Snapshot {
     pub(super) fn next_piece(&mut self) -> (Message, usize) {
         let basis = match self.index {
             0 => self.basis,
-            _ => self.begun.is_some().then_some(Basis::Piece),
+            _ if self.split_topic.is_some() => Some(Basis::Piece),
+            _ => None,
         };
         let mut piece = Part {
             partition: self.partition,
@@ -112,8 +113,8 @@ impl Snapshot {
 
         let mut bytes = HEAD_BYTES;
         while bytes < PIECE_BYTES && !self.is_sent() {
-            if let Some(mut topic) = self.begun.take().or_else(|| self.topics.next()) {
-                self.begun = split_after(&mut topic, PIECE_BYTES - bytes);
+            if let Some(mut topic) = self.split_topic.take().or_else(|| self.topics.next()) {
+                self.split_topic = split_after(&mut topic, PIECE_BYTES - bytes);
                 bytes += cost_of(&topic);
                 piece.contents.topics.push(topic);
             } else if let Some(key) = self.keys.next() {
@@ -184,8 +185,8 @@ impl Incoming {
             let all = &mut copy.all;
             let topics = &mut piece.contents.topics;
             let continues = basis == Some(Basis::Piece) && !topics.is_empty();
-            if let Some(begun) = all.contents.topics.last_mut().filter(|_| continues) {
-                begun.entries.extend(topics.remove(0).entries);
+            if continues && let Some(split_topic) = all.contents.topics.last_mut() {
+                split_topic.entries.extend(topics.remove(0).entries);
             }
             all.index = piece.index;
             all.contents.append(piece.contents);
@@ -210,8 +211,8 @@ impl Incoming {
             since,
         } = self.0.remove(&(from, partition))?;
         let Contents { topics, keys, .. } = &mut all.contents;
-        let silences = topics.iter_mut().map(|it| &mut it.silent_ms);
-        for age in silences.chain(keys.iter_mut().map(|it| &mut it.age_ms)) {
+        let topic_ages = topics.iter_mut().map(|it| &mut it.silent_ms);
+        for age in topic_ages.chain(keys.iter_mut().map(|it| &mut it.age_ms)) {
             *age = age.saturating_add(millis(now.saturating_sub(since)));
         }
         is_sound(&all, &end).then_some(Whole {
@@ -239,7 +240,9 @@ impl Incoming {
     /// node as their replica.
     pub(super) fn forget_replicas(&mut self, owner: Instance, partitions: &PartitionSet) {
         self.0.retain(|(from, partition), partial| {
-            *from != owner || partial.all.offer.is_some() || !partitions.contains(*partition)
+            let is_for_replica = partial.all.offer.is_none();
+            let is_dismissed = *from == owner && is_for_replica && partitions.contains(*partition);
+            !is_dismissed
         });
     }
 

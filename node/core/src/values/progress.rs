@@ -23,9 +23,11 @@ impl LastValues {
             };
             // Count topics that came in a peer's copy as unreplicated until they are on this node's
             // disk, because a restart would lose them here.
-            let mut lacking = values.backlog_in(partition).min(items);
+            let mut unreplicated = values.backlog_in(partition).min(items);
             if is_mine {
-                lacking = if lacks_replica { items } else { lacking };
+                if lacks_replica {
+                    unreplicated = items;
+                }
             } else if is_replica {
                 moving.replicas = moving.replicas + Amount { items, bytes };
             } else {
@@ -35,8 +37,8 @@ impl LastValues {
                 continue;
             }
 
-            let bytes = bytes / items.max(1) * lacking;
-            let items = lacking;
+            let bytes = bytes / items.max(1) * unreplicated;
+            let items = unreplicated;
             moving.unreplicated = moving.unreplicated + Amount { items, bytes };
         }
 
@@ -56,7 +58,7 @@ impl LastValues {
         let mut left = self.offers.to_hand_off(&self.context, &self.copies);
         let is_handed_off = left.next().is_none();
         let must_wait = self.context.mesh.awaits_successor() && self.stats().topics > 0;
-        is_replicated && is_handed_off && !must_wait || self.context.mesh.live().is_empty()
+        (is_replicated && is_handed_off && !must_wait) || self.context.mesh.live().is_empty()
     }
 
     /// How many topics a drain still waits for, because their last values are not yet at two nodes
@@ -72,13 +74,18 @@ impl LastValues {
             // No live peer can take over this node's topics. Count them as still to be handed off
             // only if absent members might return and take them.
             let is_partial = self.context.mesh.coverage() == Coverage::Partial;
-            return usize::from(is_partial || self.context.mesh.is_split()) * self.stats().topics;
+            let members_may_return = is_partial || self.context.mesh.is_split();
+            return if members_may_return {
+                self.stats().topics
+            } else {
+                0
+            };
         }
 
         let mut partitions = self.owner.replication().unacked();
         let logs = self.copies.logs();
         let incomplete = logs.filter(|(_, log)| log.replica.is_some_and(|it| !it.is_complete));
-        partitions.extend(incomplete.map(|it| it.0));
+        partitions.extend(incomplete.map(|(partition, _)| partition));
         for partition in self.offers.to_hand_off(&self.context, &self.copies) {
             partitions.insert(partition);
         }
@@ -90,7 +97,11 @@ impl LastValues {
     /// and no other node stays in the mesh.
     pub fn topics_abandoned(&self) -> usize {
         let mesh = &self.context.mesh;
-        usize::from(!mesh.has_successor() && !mesh.has_intact_disk()) * self.stats().topics
+        if mesh.has_successor() || mesh.has_intact_disk() {
+            0
+        } else {
+            self.stats().topics
+        }
     }
 
     pub(crate) fn has_only_copies(&self) -> bool {

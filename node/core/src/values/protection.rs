@@ -53,9 +53,10 @@ impl Protection {
         version: u64,
         protected: impl FnOnce() -> Vec<Vec<u8>>,
     ) {
-        if std::mem::replace(&mut self.rules_version, version) == version {
+        if self.rules_version == version {
             return;
         }
+        self.rules_version = version;
         let prefixes = protected();
         if prefixes != self.prefixes {
             values.handle_protected(prefixes.clone());
@@ -132,7 +133,9 @@ impl Protection {
             && self.prefixes.iter().any(|it| topic.starts_with(it))
             && router.may_keep(topic)
             && !deletes();
-        self.refused += u64::from(is_refused);
+        if is_refused {
+            self.refused += 1;
+        }
         is_refused
     }
 }

@@ -1,4 +1,4 @@
-//! Answers reads from a cursor at the topic's owner, and holds them back until there is news.
+//! Answers reads from a cursor at the topic's owner, and holds them back until there is a message.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(super) struct Reads {
 struct Waiting {
     from: Instance,
     read: Read,
-    until: Time,
+    deadline: Time,
 }
 
 impl LastValues {
@@ -57,9 +57,17 @@ impl LastValues {
     pub(super) fn handle_read(&mut self, from: Instance, read: Read) {
         self.activate();
         let partition = PartitionId::of_topic(&read.topic);
-        let until = self.context.now + Time::from_millis(read.wait_ms.into());
+        let deadline = self.context.now + Time::from_millis(read.wait_ms.into());
         let is_readable = self.prepare_reads(partition);
-        self.serve_read(partition, is_readable, Waiting { from, read, until });
+        self.serve_read(
+            partition,
+            is_readable,
+            Waiting {
+                from,
+                read,
+                deadline,
+            },
+        );
     }
 
     /// Answers the waiting reads of the topics with new messages, and of the partitions that have
@@ -79,14 +87,18 @@ impl LastValues {
     /// Answers the reads that have waited long enough. After a loss of data, also renews the epochs
     /// of partitions without reads, because this node may restart before their followers return.
     pub(super) fn check_reads(&mut self) {
-        let lost = self.last_loss();
+        let last_loss = self.last_loss();
         let mut due: Vec<_> = self.reads.waiting.keys().copied().collect();
-        if lost.is_some() {
-            let is_void =
-                |it| (Some(Stamp::ZERO)..=lost).contains(&self.copies.values().epoch(it).start());
+        if let Some(last_loss) = last_loss {
+            let is_void = |partition| {
+                let start = self.copies.values().epoch(partition).start();
+                start.is_some_and(|it| it <= last_loss)
+            };
             due.extend(self.owned().iter().filter(|it| is_void(*it)));
         }
-        due.into_iter().for_each(|it| self.retry_reads(it));
+        for partition in due {
+            self.retry_reads(partition);
+        }
     }
 
     /// When the last node disappeared whose data counts as lost.
@@ -114,7 +126,7 @@ impl LastValues {
     /// Gives a partition an epoch if it needs one, and hurries the copies that its followers wait
     /// for. Returns whether they can read now.
     fn prepare_reads(&mut self, partition: PartitionId) -> bool {
-        let lost = self.last_loss();
+        let last_loss = self.last_loss();
         let context = &mut self.context;
         let copies = &mut self.copies;
         if !copies.owns(partition) {
@@ -132,10 +144,14 @@ impl LastValues {
         let is_complete = mesh.strict_coverage() == Coverage::Complete;
         let start = copies.values().epoch(partition).start();
         let is_lacking = copies.ownership().lacking().contains(partition);
-        if start <= lost && (is_complete || start.is_some()) && !is_lacking {
+        let needs_epoch = match start {
+            None => is_complete,
+            Some(start) => last_loss.is_some_and(|it| start <= it),
+        };
+        if needs_epoch && !is_lacking {
             copies
                 .values_mut()
-                .renew_epoch(partition, lost.is_some(), context.now);
+                .renew_epoch(partition, last_loss.is_some(), context.now);
             copies.note_merged(partition, false);
             self.owner
                 .replicate_topics(context, copies, &mut self.replicas, partition, &[]);
@@ -155,23 +171,36 @@ impl LastValues {
     fn serve_read(&mut self, partition: PartitionId, is_readable: bool, waiting: Waiting) {
         let context = &mut self.context;
         let read = &waiting.read;
-        let may_wait = context.now < waiting.until;
+        let may_wait = context.now < waiting.deadline;
         let found = if is_readable {
             let unread =
                 self.copies
                     .values_mut()
                     .unread(partition, &read.topic, read.start, context.now);
-            let has_news = unread.is_gap || unread.messages.clone().next().is_some();
-            let waits = may_wait && !has_news && matches!(read.start, Start::At(_));
-            (!waits).then(|| answer(read, unread))
+            let has_unread = unread.is_gap || unread.messages.clone().next().is_some();
+            let waits = may_wait && !has_unread && matches!(read.start, Start::At(_));
+            if waits {
+                None
+            } else {
+                Some(answer(read, unread))
+            }
         } else if context.mesh.strict_coverage() == Coverage::Partial {
-            (!may_wait).then_some(Found::Missing)
+            if may_wait { None } else { Some(Found::Missing) }
+        } else if may_wait && context.mine.contains(partition) {
+            None
         } else {
-            (!may_wait || !context.mine.contains(partition)).then_some(Found::Elsewhere)
+            Some(Found::Elsewhere)
         };
-        match found.or((self.reads.count >= MOST_WAITING).then_some(Found::Elsewhere)) {
-            Some(it) if waiting.from == context.me => context.output(Inner::Found(read.id, it)),
-            Some(it) => context.send(waiting.from, Message::Found(read.id, it)),
+        let found = match found {
+            None if self.reads.count >= MOST_WAITING => Some(Found::Elsewhere),
+            found => found,
+        };
+
+        match found {
+            Some(found) if waiting.from == context.me => {
+                context.output(Inner::Found(read.id, found))
+            }
+            Some(found) => context.send(waiting.from, Message::Found(read.id, found)),
             None => {
                 let topics = self.reads.waiting.entry(partition).or_default();
                 let topic = TopicHash::of(&read.topic);
@@ -211,14 +240,16 @@ fn answer<'a>(
     page.add(if unread.is_gap { b"gap" } else { b"ok" });
     page.add(&text.write(next));
 
-    let mut digits = (0, String::new());
+    let mut frame_count = 0;
+    let mut frame_count_text = String::new();
     for (cursor, Entry { message, .. }) in unread.messages.take(count) {
         let length = frames(message, 0..message.len()).count();
-        if digits.0 != length {
-            digits = (length, length.to_string());
+        if frame_count != length {
+            frame_count = length;
+            frame_count_text = length.to_string();
         }
         page.add(&text.write(cursor));
-        page.add(digits.1.as_bytes());
+        page.add(frame_count_text.as_bytes());
         for (_, body) in frames(message, 0..message.len()) {
             page.add(&message[body]);
         }

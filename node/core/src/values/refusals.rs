@@ -37,19 +37,20 @@ impl Refusals {
     /// record that an origin resends after a refusal never follows a gap, because an owner has
     /// acked all earlier ones.
     pub(super) fn follows_a_gap(&self, record: &Record, known: Option<&Log>) -> bool {
-        let next = known.and_then(|log| log.next_of(record.origin));
-        let is_first = || !self.last.contains_key(&(record.origin, record.partition()));
-        let is_next = next.map_or_else(is_first, |next| record.header.first <= next);
-        !is_next && !self.begins_again(record)
+        let is_next = match known.and_then(|log| log.next_of(record.origin)) {
+            Some(next) => record.header.first <= next,
+            None => !self.last.contains_key(&(record.origin, record.partition())),
+        };
+        !is_next && !self.is_resend(record)
     }
 
-    fn begins_again(&self, record: &Record) -> bool {
+    fn is_resend(&self, record: &Record) -> bool {
         let last = self.last.get(&(record.origin, record.partition()));
         last.is_some_and(|last| record.header.first <= *last)
     }
 
     /// Forgets the origins that have gone.
-    pub(super) fn retain(&mut self, is_here: impl Fn(&Instance) -> bool) {
-        self.last.retain(|(origin, _), _| is_here(origin));
+    pub(super) fn retain(&mut self, is_live: impl Fn(&Instance) -> bool) {
+        self.last.retain(|(origin, _), _| is_live(origin));
     }
 }

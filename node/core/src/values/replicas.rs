@@ -22,7 +22,7 @@ pub(super) struct Replicas {
     /// The owners to which this replica must send an ack of their records and copies.
     unacked: BTreeSet<Instance>,
     /// For each owner that waits for this node to sync its disk, the number of its latest request.
-    asked: SyncWaiters<BTreeMap<Instance, SyncSeq>>,
+    sync_requests: SyncWaiters<BTreeMap<Instance, SyncSeq>>,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +82,7 @@ impl Replicas {
         let log = copies
             .log(whole.partition)
             .filter(|it| it.is_replica_of(whole.from));
-        log.is_some_and(|it| (it.term, it.last) == (end.term, end.last))
+        log.is_some_and(|it| it.term == end.term && it.last == end.last)
             && stream.is_some_and(|it| !it.refused.contains(&whole.partition))
     }
 
@@ -198,24 +198,24 @@ impl Replicas {
         if !context.mesh.has_disk(context.me) {
             return context.reply(from, Message::Synced(request));
         }
-        self.asked.next_mut().insert(from, request);
+        self.sync_requests.next_mut().insert(from, request);
     }
 
     /// Whether an owner waits for this node to write and sync its next disk batch.
     pub(super) fn awaits_batch(&self) -> bool {
-        !self.asked.next().is_empty()
+        !self.sync_requests.next().is_empty()
     }
 
     /// Notes that a batch goes to the disk. The owners that have asked for a sync so far are
     /// answered once that batch is synced.
     pub(super) fn note_batch(&mut self) {
-        self.asked.note_batch();
+        self.sync_requests.note_batch();
     }
 
     /// Tells the waiting owners that this node has synced its disk. The answer excludes the
     /// `lagging` partitions, whose changes did not all fit into the batch.
     pub(super) fn handle_synced(&mut self, context: &mut Context, lagging: &PartitionSet) {
-        for (owner, request) in self.asked.take_synced() {
+        for (owner, request) in self.sync_requests.take_synced() {
             let answer = if lagging.is_empty() {
                 Message::Synced(request)
             } else {

@@ -123,7 +123,10 @@ impl Replication {
 
     /// Adds a wait for each replica that has not acked all changes.
     pub(super) fn list_waits(&self, context: &Context, waits: &mut Vec<Wait>) {
-        for (node, sending) in self.sending.iter().filter(|it| !it.1.unacked.is_empty()) {
+        for (node, sending) in &self.sending {
+            if sending.unacked.is_empty() {
+                continue;
+            }
             let name = context.mesh.describe(*node);
             let text = format!("values: writes wait for the ack of the replica at {name}");
             waits.push(Wait::at(sending.acked, text));
@@ -177,7 +180,9 @@ impl Replication {
     /// replica has moved back meanwhile.
     pub(super) fn send_dismissals(&mut self, context: &mut Context, copies: &Copies) {
         while let Some((node, mut partitions)) = self.dismissed.pop_first() {
-            let is_back = |it: &PartitionId| copies.replica(*it).is_some_and(|it| it.node == node);
+            let is_back = |partition: &PartitionId| {
+                copies.replica(*partition).is_some_and(|it| it.node == node)
+            };
             partitions.subtract(&partitions.iter().filter(is_back).collect());
             context.send(node, Message::Dismissed(partitions));
         }

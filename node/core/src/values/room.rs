@@ -58,11 +58,11 @@ impl Skipped {
     /// The peer with the values that this node had no memory for, or `None` if several peers have
     /// sent such values.
     fn only_source(&self) -> Option<Instance> {
-        self.holders
-            .first()
-            .copied()
-            .or(self.from)
-            .filter(|_| self.holders.len() <= 1)
+        match self.holders.len() {
+            0 => self.from,
+            1 => self.holders.first().copied(),
+            _ => None,
+        }
     }
 
     /// Stops waiting for the values that did not fit into memory, if the peer that last sent them
@@ -140,7 +140,7 @@ impl Room {
         let growth = bytes.saturating_sub(copies.values().bytes_in(partition));
         let fits = growth <= self.free(copies, whole.is_replica);
         let source = (partition, whole.from);
-        if let Some(offer) = offer.filter(|_| fits) {
+        if fits && let Some(offer) = offer {
             if self.merged.is_empty() {
                 self.merged_until = awake + SKIPPED_VALUES_TIMEOUT;
             }
@@ -155,19 +155,22 @@ impl Room {
             if offer.is_some() && self.merged.get(&source) == offer.as_ref() {
                 return true;
             }
-            let it = self.skipped.entry(partition).or_default();
-            it.bytes = bytes;
-            it.at = awake;
-            it.has_fitted = false;
-            it.from = Some(whole.from);
-            it.holders.extend((!whole.is_replica).then_some(whole.from));
-        } else if let Some(it) = self.skipped.get_mut(&partition) {
+            let skipped = self.skipped.entry(partition).or_default();
+            skipped.bytes = bytes;
+            skipped.at = awake;
+            skipped.has_fitted = false;
+            skipped.from = Some(whole.from);
+            if !whole.is_replica {
+                skipped.holders.insert(whole.from);
+            }
+        } else if let Some(skipped) = self.skipped.get_mut(&partition) {
             // Note whether this copy brings the values that did not fit into memory earlier. At an
             // owner, a smaller copy from a different peer does not count, because that peer may
             // lack those values, too.
-            it.has_fitted |= whole.is_replica || bytes >= it.bytes || it.from == Some(whole.from);
-            it.holders.remove(&whole.from);
-            if it.is_merged() {
+            skipped.has_fitted |=
+                whole.is_replica || bytes >= skipped.bytes || skipped.from == Some(whole.from);
+            skipped.holders.remove(&whole.from);
+            if skipped.is_merged() {
                 self.skipped.remove(&partition);
             }
         }
@@ -209,14 +212,13 @@ impl Room {
                 skipped.give_up(context);
             }
 
-            let is_gone = copies.owns(*partition) && now >= skipped.at + SKIPPED_VALUES_TIMEOUT;
+            let has_timed_out =
+                copies.owns(*partition) && now >= skipped.at + SKIPPED_VALUES_TIMEOUT;
             // Stop waiting for the missing values if this node has handed the partition off and
             // only parks its copy. No peer will send them here.
             let is_needless = !is_mine && parked.contains(*partition);
-            let Some(log) = copies
-                .log(*partition)
-                .filter(|_| !is_gone && !is_needless && !skipped.is_merged())
-            else {
+            let is_awaited = !has_timed_out && !is_needless && !skipped.is_merged();
+            let Some(log) = copies.log(*partition).filter(|_| is_awaited) else {
                 copies.set_lacking(*partition, false);
                 return false;
             };
@@ -224,7 +226,7 @@ impl Room {
             let is_due = log.is_replica
                 && skipped.bytes <= free
                 && now >= skipped.at + ASK_SKIPPED_VALUES_EVERY;
-            if let Some(owner) = log.owner.filter(|_| is_due) {
+            if is_due && let Some(owner) = log.owner {
                 free -= skipped.bytes;
                 skipped.at = now;
                 context.send(owner, Message::Incomplete(*partition));

@@ -32,14 +32,14 @@ impl LastValues {
     /// because `to` waits for them anyway before it serves those partitions.
     pub fn has_handed_off(&mut self, to: Instance) -> bool {
         self.send_copies();
-        let is_theirs = |it: &PartitionId| self.context.owner_of(*it) == Some(to);
+        let belongs_to_peer = |it: &PartitionId| self.context.owner_of(*it) == Some(to);
         let mut others = self.owned().clone();
         others.subtract(&self.context.mine);
-        let mut held: PartitionSet = self.copies.partitions().filter(is_theirs).collect();
+        let mut held: PartitionSet = self.copies.partitions().filter(belongs_to_peer).collect();
         if let Some(claimed) = self.answers.pending(to) {
             held.subtract(claimed);
         }
-        !others.iter().any(|it| is_theirs(&it))
+        !others.iter().any(|it| belongs_to_peer(&it))
             && self.offers.are_sent(&self.context, &self.copies, to, &held)
     }
 
@@ -84,19 +84,23 @@ impl LastValues {
     /// Whether a queued copy of a partition must still be sent to `to`, as its replica or owner.
     fn is_needed(&self, to: Instance, purpose: Purpose) -> bool {
         match purpose {
-            Purpose::Replica(it) => self.copies.replica(it).is_some_and(|it| it.node == to),
-            Purpose::Offer(it) => {
-                self.copies.log(it).is_some()
-                    && !self.copies.owns(it)
-                    && self.context.heir_of(it) == Some(to)
-                    && (self.answers.awaits(to, it) || !self.offers.is_confirmed(it, to))
+            Purpose::Replica(partition) => self
+                .copies
+                .replica(partition)
+                .is_some_and(|it| it.node == to),
+            Purpose::Offer(partition) => {
+                self.copies.log(partition).is_some()
+                    && !self.copies.owns(partition)
+                    && self.context.heir_of(partition) == Some(to)
+                    && (self.answers.awaits(to, partition)
+                        || !self.offers.is_confirmed(partition, to))
             }
         }
     }
 
     fn snapshot(&mut self, to: Instance, purpose: Purpose, transfer: &Transfer) -> Snapshot {
         let partition = purpose.partition();
-        let (offer, least) = match purpose {
+        let (offer, min_digest_bytes) = match purpose {
             Purpose::Offer(_) => (Some(self.offers.open(partition, to)), LEAST_COMPARED_BYTES),
             // Reads or writes wait for this copy, so send a digest in its place only if it is
             // large. If the digest did not match, the replica would also refuse all records sent
@@ -105,12 +109,16 @@ impl LastValues {
             Purpose::Replica(_) => (None, LEAST_COMPARED_BYTES),
         };
 
-        let compares = !transfer.differs
-            && self.copies.values().bytes_in(partition) >= least
+        let sends_digest = !transfer.differs
+            && self.copies.values().bytes_in(partition) >= min_digest_bytes
             && self.context.mesh.live().contains(&to)
             && self.context.mesh.is_answering(to)
             && !self.context.mesh.is_unreachable();
-        let scope = if compares { Scope::Digest } else { Scope::All };
+        let scope = if sends_digest {
+            Scope::Digest
+        } else {
+            Scope::All
+        };
         self.copies
             .snapshot(partition, offer, scope, self.context.now)
     }

@@ -53,7 +53,10 @@ impl Arrival {
     /// then be told of the failure again, and not get an ack.
     pub(super) fn has_failed(&self, values: &mut Store, log: &Log) -> bool {
         let record = &self.record;
-        log.next_of(record.origin) > Some(record.header.last())
+        let is_known = log
+            .next_of(record.origin)
+            .is_some_and(|next| next > record.header.last());
+        is_known
             && self.stamp.is_some()
             && (!is_of_edge(record) || edges::may_postpone(record, values))
             && values.lacks_acked(record)
@@ -76,11 +79,15 @@ impl Arrival {
         let age = present.since(entered);
         let latest = values.latest_stamp(record.partition());
         let was_whole = context.mesh.whole_since().is_some_and(|it| it + age <= now);
+        let was_delayed = self.has_waited || age >= TRANSIT;
         let is_late = entered <= latest
-            && (self.has_waited || age >= TRANSIT)
+            && was_delayed
             && !was_whole
-            && log.next_of(record.origin) <= Some(record.header.first);
-        let Some((_, name)) = is_late.then(|| key_of(&record)).flatten() else {
+            && log
+                .next_of(record.origin)
+                .is_none_or(|next| next <= record.header.first);
+        let late_key = if is_late { key_of(&record) } else { None };
+        let Some((_, name)) = late_key else {
             // Do not raise the stamp of a record that is already stored, as after a merge. With a
             // higher stamp, subscribers would take it for a new value.
             if self.stamp.is_some() && values.has_seen(&record) {
@@ -93,7 +100,9 @@ impl Arrival {
         let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
         // Fail this delayed write if it would replace a newer value. A value that the same origin
         // has sent earlier never counts as newer, even if an owner has raised its stamp.
-        let is_earlier = id.is_some_and(|it| it.0 == record.origin && it.1 <= record.header.first);
+        let is_earlier = id.is_some_and(|(origin, number)| {
+            origin == record.origin && number <= record.header.first
+        });
         if last > entered && !is_earlier {
             return (record.emptied(), entered);
         }
@@ -153,7 +162,10 @@ pub(super) fn sorted(arrivals: impl Iterator<Item = Arrival>) -> Vec<Arrival> {
     let mut all: Vec<_> = arrivals
         .map(|arrival| {
             let stream = (arrival.record.origin, arrival.record.partition());
-            let before = last.and_then(|(of, stamp)| (of == stream).then_some(stamp));
+            let before = match last {
+                Some((last_stream, stamp)) if last_stream == stream => Some(stamp),
+                _ => None,
+            };
             let stamp = arrival.stamp.max(before).unwrap_or(Stamp::ZERO);
             last = Some((stream, stamp));
             (stamp, arrival)

@@ -68,7 +68,7 @@ pub(super) struct Store {
     limit: Option<usize>,
     /// A memory limit that temporarily overrides a lower `limit`, so that merging a copy or
     /// lowering `kept-size` evicts no acked value.
-    taken_over: usize,
+    raised_limit: usize,
     /// The last known time of the wall clock, and the node's monotonic time at that moment.
     wall: (Time, Time),
     stamps: StampClock,
@@ -92,9 +92,8 @@ pub(super) struct Store {
     unsearched: BTreeSet<PartitionId>,
     /// The last partition that was searched for expired topics.
     searched: PartitionId,
-    /// After a change of the topic rules: the previous rules, and the partitions that may still
-    /// store topics which have lost their rule.
-    former: Option<(Orders, Vec<PartitionId>)>,
+    /// The last change of the topic rules, until all topics that have lost their rule are erased.
+    rule_change: Option<rules::RuleChange>,
     /// The partitions in which a value with `notify-expiry` has expired or was evicted, and whose
     /// subscribers have yet to be told.
     unannounced: PartitionSet,
@@ -149,8 +148,10 @@ fn keep_of(rules: &mut Orders, name: &[u8]) -> usize {
 }
 
 fn keep_in(rule: Option<&TopicRule>) -> usize {
-    let keep = rule.map(|rule| rule.keep);
-    keep.filter(|keep| *keep > 0).unwrap_or(MAX_KEEP) as usize
+    match rule {
+        Some(rule) if rule.keep > 0 => rule.keep as usize,
+        _ => MAX_KEEP as usize,
+    }
 }
 
 impl Store {
@@ -161,7 +162,8 @@ impl Store {
 
     /// The wall clock in nanoseconds.
     pub(super) fn wall(&self, now: Time) -> u64 {
-        nanos(self.wall.0.saturating_add(now.saturating_sub(self.wall.1)))
+        let (wall, read_at) = self.wall;
+        nanos(wall.saturating_add(now.saturating_sub(read_at)))
     }
 
     pub(super) fn clock(&self) -> &StampClock {
@@ -355,8 +357,8 @@ pub(super) fn unmarked_body(record: &Record) -> Bytes {
 
 /// Whether a topic's value has expired: it is older than `keep-for`, and is no deletion.
 fn has_expired(topic: &Topic, keep_for: Option<Time>, now: Time) -> bool {
-    let silence = clock(now).saturating_sub(topic.touched());
-    topic.messages() > 0 && keep_for.is_some_and(|most| silence >= most)
+    let idle = clock(now).saturating_sub(topic.touched());
+    topic.messages() > 0 && keep_for.is_some_and(|most| idle >= most)
 }
 
 impl PartitionCopy {
@@ -392,16 +394,21 @@ impl PartitionCopy {
             at: run.clock,
         };
 
-        let Attempt { stamp, id, .. } = keys.admit(record.partition(), key, attempt);
+        let first = keys.admit(record.partition(), key, attempt);
+        if first.id != attempt.id {
+            return true;
+        }
+
+        let (origin, number) = first.id;
         let run = Run {
             spans: &[span],
-            origin: id.0,
-            number: id.1,
-            stamp,
+            origin,
+            number,
+            stamp: first.stamp,
             hidden,
             ..*run
         };
-        id != attempt.id || self.store_plain(&run, &message, rules, index)
+        self.store_plain(&run, &message, rules, index)
     }
 
     /// Stores consecutive messages of one topic that carry no idempotency key and are no traces.
@@ -419,9 +426,10 @@ impl PartitionCopy {
         let keep_for = rule.and_then(|it| it.keep_for);
         self.is_lasting &= expiry::is_lasting(rule);
 
-        let written = run
-            .clock
-            .saturating_sub(keep_for.map_or(Time::ZERO, |_| run.age));
+        let written = match keep_for {
+            Some(_) => run.clock.saturating_sub(run.age),
+            None => run.clock,
+        };
         if let Some(time) = rule.and_then(TopicRule::notifies_after) {
             self.search_at(written + time);
         }
@@ -447,8 +455,8 @@ impl PartitionCopy {
             }
 
             // Drop expired messages first, or the new message would make them visible again.
-            let silence = run.clock.saturating_sub(topic.touched());
-            if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
+            let idle = run.clock.saturating_sub(topic.touched());
+            if keep_for.is_some_and(|most| idle >= most) && run.stamp > topic.stamp() {
                 topic.forget();
             }
 

@@ -106,10 +106,12 @@ impl LastValues {
         let is_urgent = self.owner.syncs().awaits_batch()
             || self.replicas.awaits_batch()
             || self.copies.values().has_left_rows();
-        match is_urgent {
-            true => WriteUrgency::Urgent,
-            false if self.copies.values().has_changes() => WriteUrgency::Lazy,
-            false => WriteUrgency::Nothing,
+        if is_urgent {
+            WriteUrgency::Urgent
+        } else if self.copies.values().has_changes() {
+            WriteUrgency::Lazy
+        } else {
+            WriteUrgency::Nothing
         }
     }
 
@@ -154,7 +156,7 @@ impl LastValues {
             is_replica || self.copies.owns(partition) || self.offers.parked().contains(partition)
         };
         let mut partitions = self.copies.partitions();
-        !self.is_active() || self.readable() == self.context.mine && partitions.all(is_placed)
+        !self.is_active() || (self.readable() == self.context.mine && partitions.all(is_placed))
     }
 
     /// Whether this node has joined the mesh.

@@ -20,9 +20,14 @@ use crate::wire::{MessageSeq, OfferSeq, PartitionId, PartitionSet, ReplicationSe
 /// data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Ack {
-    /// Tells an origin that its record is done. The fields are the origin, the sequence number of
-    /// the record's last message, and how many nodes have received the record.
-    Done(Instance, MessageSeq, u32),
+    /// Tells an origin that its record is done.
+    Done {
+        origin: Instance,
+        /// The sequence number of the record's last message.
+        number: MessageSeq,
+        /// How many nodes have received the record.
+        receivers: u32,
+    },
     /// Tells a peer that the owner has merged the copy of a partition that the peer has offered.
     /// The fields are the peer and the sequence number of its offer.
     Receipt(Instance, OfferSeq),
@@ -31,16 +36,49 @@ pub(super) enum Ack {
     Restored,
 }
 
+impl Ack {
+    /// The lowest ack in the sort order.
+    const MIN: Self = Self::Done {
+        origin: Instance(0),
+        number: MessageSeq::ZERO,
+        receivers: 0,
+    };
+}
+
+/// What to do about a replica that has not answered the last request to sync its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unanswered {
+    /// Wait for its answer before sending another request.
+    Await,
+    /// Send another request, in case the last one was lost.
+    Resend,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Wait {
     /// The ack's position among all acks that have waited for this node's disk. The ack is held
     /// back until `Syncs::synced` reaches this number. It is 0 if the ack does not wait for that
     /// disk.
     number: u64,
-    /// What the ack needs from the replica's disk. The first number identifies the copy that was
-    /// sent to the replica, because a new copy restarts the wait. The second is the sync request
-    /// that the replica must answer, or 0 once it has.
-    request: Option<(ReplicationSeq, SyncSeq)>,
+    /// What the ack needs from the replica's disk.
+    replica: Option<ReplicaWait>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ReplicaWait {
+    /// The copy that was sent to the replica. A new copy restarts the wait.
+    copy: ReplicationSeq,
+    /// The sync request that the replica must answer, or 0 once it has.
+    request: SyncSeq,
+}
+
+/// The acks for one peer's copies that are ready to send.
+#[derive(Debug, Default)]
+struct PendingReceipts {
+    receipts: Vec<Receipt>,
+    /// Whether the peer must park the copies instead of erasing them. This is sent together with
+    /// the acks, so that the peer cannot get the acks without the order to park.
+    must_park: bool,
 }
 
 /// Tracks the numbered requests that ask one replica to sync its disk: the highest that an ack
@@ -75,10 +113,8 @@ pub(super) struct Syncs {
     lagging: PartitionSet,
     replicas: BTreeMap<Instance, Requests>,
     last_request: SyncSeq,
-    /// For each peer that has sent copies of partitions to this owner: the acks for them that are
-    /// ready to send, and whether the peer must park the copies instead of erasing them. Both are
-    /// sent together, so that the peer cannot get the acks without the order to park.
-    receipts: BTreeMap<Instance, (Vec<Receipt>, bool)>,
+    /// The acks that are ready to send to each peer that has sent copies of partitions.
+    receipts: BTreeMap<Instance, PendingReceipts>,
 }
 
 impl Syncs {
@@ -92,16 +128,23 @@ impl Syncs {
 
     /// Whether the ack of this message is being held back for a disk or the replica.
     pub(super) fn holds_ack(&self, partition: PartitionId, (origin, number): Id) -> bool {
-        let key = |receivers| (partition, Ack::Done(origin, number, receivers));
+        let key = |receivers| {
+            (
+                partition,
+                Ack::Done {
+                    origin,
+                    number,
+                    receivers,
+                },
+            )
+        };
         self.waiting.range(key(0)..=key(u32::MAX)).next().is_some()
     }
 
     /// Whether the ack of any message in `partition` is being held back for a disk or the replica.
     pub(super) fn holds_any_ack(&self, partition: PartitionId) -> bool {
-        let [first, end] = [
-            Ack::Done(Instance(0), MessageSeq::ZERO, 0),
-            Ack::Receipt(Instance(0), OfferSeq::ZERO),
-        ];
+        let first = Ack::MIN;
+        let end = Ack::Receipt(Instance(0), OfferSeq::ZERO);
         self.waiting
             .range((partition, first)..(partition, end))
             .next()
@@ -114,8 +157,8 @@ impl Syncs {
         let all = (!self.lagging.is_empty()).then(|| self.waiting.keys());
         all.into_iter()
             .flatten()
-            .filter(|it| matches!(it.1, Ack::Done(..)))
-            .map(|it| it.0)
+            .filter(|(_, ack)| matches!(ack, Ack::Done { .. }))
+            .map(|(partition, _)| *partition)
             .filter(|it| self.lagging.contains(*it))
     }
 
@@ -142,10 +185,12 @@ impl Syncs {
         }
 
         let has_disk = context.mesh.has_disk(context.me);
-        self.last_ack += u64::from(has_disk);
+        if has_disk {
+            self.last_ack += 1;
+        }
         let mut wait = Wait {
             number: self.last_ack,
-            request: None,
+            replica: None,
         };
         // Send the ack now if possible, or else hold it back. A repeated ack of a record or a copy
         // is ignored while the first one waits, so that the wait does not restart.
@@ -165,8 +210,12 @@ impl Syncs {
         copies: &mut Copies,
         partition: PartitionId,
     ) {
-        for it in copies.take_skipped(partition) {
-            let ack = Ack::Done(it.origin, it.number, it.receivers);
+        for record in copies.take_skipped(partition) {
+            let ack = Ack::Done {
+                origin: record.origin,
+                number: record.number,
+                receivers: record.receivers,
+            };
             self.ack_when_synced(context, copies, partition, ack);
         }
     }
@@ -188,11 +237,11 @@ impl Syncs {
         copies: &Copies,
         partition: PartitionId,
     ) {
-        let all =
-            (partition, Ack::Done(Instance(0), MessageSeq::ZERO, 0))..=(partition, Ack::Restored);
+        let all = (partition, Ack::MIN)..=(partition, Ack::Restored);
         let waiting = self.waiting.range(all).map(|(key, wait)| (*key, *wait));
         for (key, mut wait) in Vec::from_iter(waiting) {
-            if self.try_ack(context, copies, partition, key.1, &mut wait) {
+            let (_, ack) = key;
+            if self.try_ack(context, copies, partition, ack, &mut wait) {
                 self.waiting.remove(&key)
             } else {
                 self.waiting.insert(key, wait)
@@ -215,7 +264,7 @@ impl Syncs {
             // Drop the ack, because this node no longer owns the partition. If the ack is for a
             // record, tell the origin to resend that record. If it is for a peer's copy of the
             // partition, the peer resends the copy by itself.
-            if let Ack::Done(origin, ..) = ack {
+            if let Ack::Done { origin, .. } = ack {
                 context.send_elsewhere(origin, partition);
             }
             return true;
@@ -224,8 +273,12 @@ impl Syncs {
         let mesh = &context.mesh;
         let is_replicated = match (log.replica, ack) {
             (None, Ack::Receipt(from, _)) => mesh.may_ack_alone(from),
-            (None, Ack::Done(origin, number, _)) if mesh.needs_replica() => {
-                ack = Ack::Done(origin, number, MISSED);
+            (None, Ack::Done { origin, number, .. }) if mesh.needs_replica() => {
+                ack = Ack::Done {
+                    origin,
+                    number,
+                    receivers: MISSED,
+                };
                 mesh.is_stopping(origin)
             }
             (None, _) => true,
@@ -235,12 +288,15 @@ impl Syncs {
             (Some(replica), _) if !mesh.has_disk(replica.node) => true,
             (Some(replica), _) => {
                 let requests = self.replicas.entry(replica.node).or_default();
-                let known = wait.request.filter(|(copy, _)| *copy == replica.copy);
-                let mut request = known.map_or(self.last_request + 1, |it| it.1);
+                let mut request = match wait.replica {
+                    Some(known) if known.copy == replica.copy => known.request,
+                    _ => self.last_request + 1,
+                };
                 if (SyncSeq::FIRST..=requests.answered).contains(&request) {
                     let is_lagging = requests.lagging.contains(partition);
-                    let is_hurried = is_lagging && matches!(ack, Ack::Done(..));
-                    requests.hurried.extend(is_hurried.then_some(partition));
+                    if is_lagging && matches!(ack, Ack::Done { .. }) {
+                        requests.hurried.insert(partition);
+                    }
                     request = if is_lagging {
                         requests.answered + 1
                     } else {
@@ -248,7 +304,10 @@ impl Syncs {
                     };
                 }
 
-                wait.request = Some((replica.copy, request));
+                wait.replica = Some(ReplicaWait {
+                    copy: replica.copy,
+                    request,
+                });
                 requests.needed = requests.needed.max(request);
                 request == SyncSeq::ZERO
             }
@@ -272,7 +331,11 @@ impl Syncs {
         ack: Ack,
     ) {
         match ack {
-            Ack::Done(origin, number, receivers) => {
+            Ack::Done {
+                origin,
+                number,
+                receivers,
+            } => {
                 let done = LastRecord {
                     origin,
                     number,
@@ -284,9 +347,9 @@ impl Syncs {
                 let replica = copies.replica(partition);
                 invariant("only an owner sends receipts", || copies.owns(partition));
                 let is_replica = replica.is_some_and(|it| it.node == to);
-                let (receipts, must_park) = self.receipts.entry(to).or_default();
-                *must_park |= replica.is_none() && context.mesh.must_park(to);
-                receipts.push(Receipt {
+                let pending = self.receipts.entry(to).or_default();
+                pending.must_park |= replica.is_none() && context.mesh.must_park(to);
+                pending.receipts.push(Receipt {
                     partition,
                     offer,
                     is_replica,
@@ -307,23 +370,25 @@ impl Syncs {
         self.last_request
     }
 
-    /// Asks replicas to sync their disks, if acks wait for that. A replica with an unanswered
-    /// request is asked only if `again` is set, in case that request was lost.
-    pub(super) fn send_requests(&mut self, context: &mut Context, again: bool) {
-        if again {
+    /// Asks replicas to sync their disks, if acks wait for that.
+    pub(super) fn send_requests(&mut self, context: &mut Context, unanswered: Unanswered) {
+        let resends = unanswered == Unanswered::Resend;
+        if resends {
             self.replicas
                 .retain(|node, _| context.mesh.live().contains(node));
         }
-        for (node, it) in &mut self.replicas {
-            if !it.hurried.is_empty() {
-                let hurried = std::mem::take(&mut it.hurried).into_iter().collect();
+        for (node, requests) in &mut self.replicas {
+            if !requests.hurried.is_empty() {
+                let hurried = std::mem::take(&mut requests.hurried).into_iter().collect();
                 context.send(*node, Message::Hurry(hurried));
             }
-            let is_free = it.answered >= it.sent || again && !context.is_asking_to_sync(*node);
-            if it.needed > it.answered && is_free {
+
+            let may_send = requests.answered >= requests.sent
+                || (resends && !context.is_asking_to_sync(*node));
+            if requests.needed > requests.answered && may_send {
                 self.last_request += 1;
-                it.sent = self.last_request;
-                context.send(*node, Message::Sync(it.sent));
+                requests.sent = self.last_request;
+                context.send(*node, Message::Sync(requests.sent));
             }
         }
     }
@@ -332,11 +397,11 @@ impl Syncs {
     /// so that the peers can forget those copies. A peer that is considered dead gets no ack,
     /// because it may be alive and have the only other copy.
     pub(super) fn send_receipts(&mut self, context: &mut Context) {
-        while let Some((to, (receipts, must_park))) = self.receipts.pop_first() {
-            if must_park {
+        while let Some((to, pending)) = self.receipts.pop_first() {
+            if pending.must_park {
                 context.send(to, Message::Park);
             }
-            context.send(to, Message::Merged(receipts));
+            context.send(to, Message::Merged(pending.receipts));
         }
     }
 
@@ -369,7 +434,9 @@ impl Syncs {
             return;
         }
         for (partition, ack) in self.waiting.keys() {
-            if let (Ack::Receipt(to, _), true) = (ack, lagging.contains(*partition)) {
+            if let Ack::Receipt(to, _) = ack
+                && lagging.contains(*partition)
+            {
                 self.receipts.entry(*to).or_default();
             }
         }

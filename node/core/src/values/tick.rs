@@ -1,6 +1,7 @@
 //! The periodic work and the timeouts of [`LastValues`]. The module `timers` defines their
 //! durations.
 
+use super::syncs::Unanswered;
 use super::timers::TICK;
 use super::{LastValues, clock};
 use crate::mesh::Time;
@@ -16,20 +17,20 @@ impl LastValues {
             self.next_tick = Some(now + TICK);
             self.tick();
         }
-        if self.chores.take_due(now) {
-            self.do_chores();
+        if self.background_budget.take_due(now) {
+            self.do_background_work();
         }
         self.fetches
             .resume(&mut self.context, &mut self.copies, &mut self.claims);
     }
 
-    fn do_chores(&mut self) {
+    fn do_background_work(&mut self) {
         let context = &mut self.context;
         let copies = &mut self.copies;
-        let budget = &mut self.chores;
+        let budget = &mut self.background_budget;
         self.offers.forget_spare(context, copies, budget);
         copies.sweep(context, budget);
-        self.endings.tell(context, copies, budget);
+        self.endings.send_answers(context, copies, budget);
     }
 
     fn tick(&mut self) {
@@ -48,17 +49,19 @@ impl LastValues {
         let copies = &mut self.copies;
         self.offers.check(context, copies);
         self.owner.syncs_mut().check_acks(context, copies);
-        self.owner.syncs_mut().send_requests(context, true);
+        self.owner
+            .syncs_mut()
+            .send_requests(context, Unanswered::Resend);
 
         let owned = copies.ownership().owned();
         self.claims.check_overdue(context, owned);
         self.room.check(context, copies, self.offers.parked());
         copies.plan_sweep(context);
-        if self.has_joined || !self.is_restoring && clock::hears_all(context) {
+        if self.has_joined || (!self.is_restoring && clock::hears_all(context)) {
             self.readings
                 .check(context, copies.values_mut().clock_mut());
         }
         self.check_reads();
-        self.do_chores();
+        self.do_background_work();
     }
 }

@@ -188,7 +188,8 @@ impl Topic {
 
     /// The number of the topic's messages, not counting overwritten ones or a tombstone.
     pub(super) fn messages(&self) -> usize {
-        self.entries.len() - usize::from(self.has_deletion)
+        let tombstones = if self.has_deletion { 1 } else { 0 };
+        self.entries.len() - tombstones
     }
 
     /// The highest stamp that the topic has had.
@@ -235,18 +236,18 @@ impl Topic {
     /// The stamp of the newest message that one more write would push out of the topic, or 0 if
     /// there is none. A deletion pushes out all messages, and another write those beyond `keep`.
     pub(super) fn displaced(&self, is_deletion: bool, keep: usize) -> Stamp {
-        let staying = if is_deletion { 0 } else { keep - 1 };
+        let remaining = if is_deletion { 0 } else { keep - 1 };
         self.entries
             .iter()
-            .nth_back(staying)
+            .nth_back(remaining)
             .map_or(Stamp::ZERO, |it| it.stamp)
     }
 
     /// Appends `entry`, whose stamp must be the topic's highest. It overwrites the oldest entries
     /// beyond `length.keep`, or all entries if it is a deletion.
     pub(super) fn push(&mut self, entry: Entry, is_deletion: bool, length: Length) {
-        let staying = if is_deletion { 0 } else { length.keep - 1 };
-        self.cut(staying, length.hidden);
+        let remaining = if is_deletion { 0 } else { length.keep - 1 };
+        self.cut(remaining, length.hidden);
         self.has_deletion |= is_deletion;
         self.bytes += entry.cost();
         invariant("an appended entry has the highest stamp", || {
@@ -293,8 +294,9 @@ impl Topic {
 
         let ranks = entries.iter().map(Entry::rank);
         let is_same = hidden == self.hidden() && ranks.eq(self.all().map(Entry::rank));
-        let is_edit = !is_same && !self.is_continued_by(&entries);
-        self.edits = self.edits.wrapping_add(u32::from(is_edit));
+        if !is_same && !self.is_continued_by(&entries) {
+            self.edits = self.edits.wrapping_add(1);
+        }
         self.set_hidden(entries.drain(..hidden).collect());
         self.has_deletion = entries.first().is_some_and(Entry::is_deletion);
         self.bytes = entries.iter().map(Entry::cost).sum();
@@ -339,16 +341,16 @@ impl Topic {
     /// Like [`Topic::forget`], but removes only the oldest entries, until that has freed `bytes`.
     pub(super) fn forget_oldest(&mut self, bytes: usize) {
         let mut freed = 0;
-        let mut staying = self.entries.len();
+        let mut remaining = self.entries.len();
         for entry in self.entries.iter() {
             if freed >= bytes {
                 break;
             }
             freed += entry.cost();
-            staying -= 1;
+            remaining -= 1;
             self.forgotten = self.forgotten.max(entry.stamp);
         }
-        self.cut(staying, 0);
+        self.cut(remaining, 0);
     }
 
     /// Removes all entries, but remembers their highest stamp. So a merge with another copy can
@@ -367,18 +369,27 @@ impl Topic {
 /// Also lowers stamps so that each origin's entries are in the order of their sequence numbers,
 /// because owners may have raised them unequally. Returns whether any stamp was lowered.
 fn rank(entries: &mut Vec<Entry>) -> bool {
-    entries.sort_by(|a, b| (b.id(), a.stamp, &*a.message).cmp(&(a.id(), b.stamp, &*b.message)));
+    // Sort by descending id, so that each origin's later entries come first. Among entries with
+    // one id, the lowest stamp comes first.
+    entries.sort_by(|a, b| {
+        b.id()
+            .cmp(&a.id())
+            .then(a.stamp.cmp(&b.stamp))
+            .then_with(|| a.message[..].cmp(&b.message[..]))
+    });
     let mut pairs = entries.windows(2);
     let mut is_lowered = pairs.any(|it| it[0].id() == it[1].id() && it[0].stamp < it[1].stamp);
     entries.dedup_by_key(|it| it.id());
 
-    let mut later = (STAND_IN, Stamp::ZERO);
+    let mut later_origin = STAND_IN;
+    let mut later_stamp = Stamp::ZERO;
     for entry in entries.iter_mut().filter(|it| it.origin != STAND_IN) {
-        if entry.origin == later.0 && entry.stamp >= later.1 {
-            entry.stamp = later.1.saturating_sub(1);
+        if entry.origin == later_origin && entry.stamp >= later_stamp {
+            entry.stamp = later_stamp.saturating_sub(1);
             is_lowered = true;
         }
-        later = (entry.origin, entry.stamp);
+        later_origin = entry.origin;
+        later_stamp = entry.stamp;
     }
 
     entries.sort_by_key(Entry::rank);

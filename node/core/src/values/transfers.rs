@@ -88,7 +88,8 @@ impl Transfers {
         let Some(transfer) = all.get_mut(&purpose) else {
             return false;
         };
-        if !std::mem::replace(&mut transfer.is_hurried, true) {
+        if !transfer.is_hurried {
+            transfer.is_hurried = true;
             hurried.push_back(purpose);
         }
         true
@@ -119,11 +120,13 @@ impl Transfers {
     /// remaining pieces are sent later.
     pub(super) fn put_back(&mut self, to: Instance, purpose: Purpose, transfer: Transfer) {
         let lane = self.0.entry(to).or_default();
-        lane.hurried.extend(transfer.is_hurried.then_some(purpose));
+        if transfer.is_hurried {
+            lane.hurried.push_back(purpose);
+        }
         lane.all.insert(purpose, transfer);
     }
 
-    pub(super) fn retain(&mut self, stays: impl Fn(Instance) -> bool) {
-        self.0.retain(|node, _| stays(*node));
+    pub(super) fn retain(&mut self, keep: impl Fn(Instance) -> bool) {
+        self.0.retain(|node, _| keep(*node));
     }
 }

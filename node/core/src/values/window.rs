@@ -21,17 +21,22 @@ const SPAN_BYTES: usize = WINDOW_BYTES / 4;
 pub(super) struct Window {
     /// The unanswered requests that ask the peer to sync its disk. Each comes with the bytes of
     /// partition copies that were sent since the request before it.
-    closed: Vec<(SyncSeq, usize)>,
+    syncing: Vec<(SyncSeq, usize)>,
     /// The bytes of partition copies sent to the peer since it was last asked to sync its disk.
-    open: usize,
+    unrequested_bytes: usize,
     /// When the peer was last asked to sync its disk, or last answered such a request.
     active_at: Time,
 }
 
 impl Window {
     pub(super) fn has_room(&self, is_hurried: bool) -> bool {
-        let closed: usize = self.closed.iter().map(|it| it.1).sum();
-        closed + self.open < WINDOW_BYTES * (1 + usize::from(is_hurried))
+        let syncing: usize = self.syncing.iter().map(|(_, bytes)| bytes).sum();
+        let limit = if is_hurried {
+            2 * WINDOW_BYTES
+        } else {
+            WINDOW_BYTES
+        };
+        syncing + self.unrequested_bytes < limit
     }
 
     /// Counts the `bytes` of a sent piece of a copy against the window. After every [`SPAN_BYTES`],
@@ -43,9 +48,10 @@ impl Window {
         });
         // Count the piece as half a window at most. So even a huge message leaves room for urgent
         // copies of partitions, for which a client's read or write waits.
-        self.open += bytes.min(WINDOW_BYTES / 2);
-        if self.open >= SPAN_BYTES {
-            self.closed.push((sync(), std::mem::take(&mut self.open)));
+        self.unrequested_bytes += bytes.min(WINDOW_BYTES / 2);
+        if self.unrequested_bytes >= SPAN_BYTES {
+            self.syncing
+                .push((sync(), std::mem::take(&mut self.unrequested_bytes)));
             self.active_at = now;
         }
     }
@@ -54,7 +60,7 @@ impl Window {
     /// request no longer count against the window.
     pub(super) fn handle_synced(&mut self, request: SyncSeq, now: Time) {
         self.active_at = now;
-        self.closed.retain(|it| it.0 > request);
+        self.syncing.retain(|(number, _)| *number > request);
     }
 
     /// Reopens the window without the peer's confirmation that it has synced the sent data. Does so
@@ -62,7 +68,7 @@ impl Window {
     /// (`is_unreachable`).
     pub(super) fn check(&mut self, is_unreachable: bool, now: Time) {
         if is_unreachable || now >= self.active_at + WINDOW_TIMEOUT {
-            self.closed.clear();
+            self.syncing.clear();
         }
     }
 }

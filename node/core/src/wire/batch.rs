@@ -230,7 +230,8 @@ impl Batch {
     /// Copies the messages out of their read buffers, so that a batch that waits for a slow link
     /// does not keep those large buffers alive.
     pub(crate) fn compact(&mut self) {
-        if !std::mem::replace(&mut self.compacted, true) {
+        if !self.compacted {
+            self.compacted = true;
             for part in &mut self.body {
                 *part = compact(part);
             }

@@ -226,14 +226,13 @@ impl Encode for PartitionSet {
 impl<Context> Decode<Context> for PartitionSet {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let length = u64::decode(decoder)?;
-        match length & LIST {
-            0 => {
-                let words = (0..length).map(|_| u64::decode(decoder));
-                words.collect::<Result<_, _>>().map(Self::of_words)
-            }
-            _ => (0..length & !LIST)
+        if length & LIST == 0 {
+            let words = (0..length).map(|_| u64::decode(decoder));
+            words.collect::<Result<_, _>>().map(Self::of_words)
+        } else {
+            (0..length & !LIST)
                 .map(|_| PartitionId::decode(decoder))
-                .collect(),
+                .collect()
         }
     }
 }

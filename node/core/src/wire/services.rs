@@ -118,7 +118,8 @@ impl Code {
 
     /// The name of the error code, as requesters see it.
     pub fn name(self) -> &'static str {
-        Self::ALL[self as usize].0
+        let (name, _) = Self::ALL[self as usize];
+        name
     }
 }
 

@@ -7,6 +7,7 @@ use zmesh_zmtp::frames::{Span, message};
 use zmesh_zmtp::parts::Parts;
 
 use super::Edge;
+use super::formers::ReportKind;
 use crate::base::Input;
 use crate::clients::{ClientKind, ClientMessages, Segment};
 use crate::command::{Command, DURABLE, is_about_requests, is_publish};
@@ -15,7 +16,7 @@ use crate::edges::timers::{FETCHED_VALUES_FOR, SUBSCRIPTION_READY_TIMEOUT};
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, groups, is_reserved};
 use crate::settings::Right;
-use crate::wire::edges::{Fact, Kind};
+use crate::wire::edges::{Fact, Kind, Terms};
 use crate::wire::queues::TaskId;
 
 impl Edge {
@@ -96,6 +97,7 @@ impl Edge {
         };
         let chunk = messages.chunk;
         let mut spans = messages.spans.to_vec();
+        // Keep only the messages that the edge's own patterns must handle.
         spans.retain(|span| match span.topic(chunk) {
             first if is_publish(first) => true,
             // Record that the client wants notices now, before the patterns get this batch. If the
@@ -146,31 +148,35 @@ impl Edge {
         let shared = Prefixes::from_iter([prefix.clone()]).and(self.rules.hub().keeping());
         let has_evicted = context.base.values().stats().evicted > 0;
         let is_mirrored = |it: &Bytes| !has_evicted && self.keeper.keeps(it, &self.sessions);
-        let is_here = if self.rules.knows_hub() {
+        let is_at_edge = if self.rules.knows_hub() {
             shared
                 .iter()
                 .all(|it| self.rules.local().covers(it) || is_mirrored(it))
         } else {
             self.rules.local().covers(&prefix)
         };
-        if !is_here && !has_evicted && self.keeper.may_have_written(&prefix, &self.sessions) {
+        if !is_at_edge && !has_evicted && self.keeper.may_have_written(&prefix, &self.sessions) {
             context.base.patterns.services.doubt_get(prefix);
             return false;
         }
 
-        let message = Bytes::copy_from_slice(&chunk[span.range()]);
-        if !is_here
-            && !self
-                .proxies
-                .add_get(client, kind.clone(), message.clone(), context.now)
-        {
-            context.base.patterns.services.fail_get(
-                client,
-                &message,
-                "too many gets wait for the hub: ask later",
-            );
+        if is_at_edge {
+            return false;
         }
-        !is_here
+
+        let message = Bytes::copy_from_slice(&chunk[span.range()]);
+        let is_queued = self
+            .proxies
+            .add_get(client, kind.clone(), message.clone(), context.now);
+        if !is_queued {
+            let text = "too many gets wait for the hub: ask later";
+            context
+                .base
+                .patterns
+                .services
+                .fail_get(client, &message, text);
+        }
+        true
     }
 
     pub(in crate::edges) fn fetch_values(&mut self, prefix: &[u8], now: Time) -> bool {
@@ -185,10 +191,10 @@ impl Edge {
             has_all &= self.keeper.keeps(prefix, &self.sessions)
                 || self.keeper.has_written(prefix, &self.sessions);
             if self.fetched.len() < super::MAX_PREFIXES {
-                self.review.is_needed |= self
+                let previous = self
                     .fetched
-                    .insert(prefix.clone(), now + FETCHED_VALUES_FOR)
-                    .is_none();
+                    .insert(prefix.clone(), now + FETCHED_VALUES_FOR);
+                self.review.is_needed |= previous.is_none();
             }
         }
 
@@ -211,9 +217,10 @@ impl Edge {
 
         let base = &mut *context.base;
         let local = self.rules.local();
-        let is_local = |name: &[u8]| local.covers(groups::parts(name).map_or(name, |it| it.1));
+        let is_local =
+            |name: &[u8]| local.covers(groups::parts(name).map_or(name, |(_, prefix)| prefix));
         let has_proxy = self.proxies.has_worker(client);
-        let (stays, may_be_local) = match &command {
+        let (is_only_local, may_be_local) = match &command {
             Command::Work { queue: name, .. }
             | Command::Unwork { queue: name }
             | Command::Join { name, .. }
@@ -230,14 +237,14 @@ impl Edge {
                 let is_restricted = base.clients.rights_mut().scope_of(client).is_some();
                 let is_known =
                     base.queues().queue_of(client, id).is_some() || TaskId::parse(id).is_none();
-                (
-                    is_known || !has_proxy && (is_restricted || base.queues().works(client)),
-                    !self.proxies.works(client) && !local.is_empty(),
-                )
+                let is_only_local =
+                    is_known || (!has_proxy && (is_restricted || base.queues().works(client)));
+                let may_be_local = !self.proxies.works(client) && !local.is_empty();
+                (is_only_local, may_be_local)
             }
             _ => (true, true),
         };
-        if stays {
+        if is_only_local {
             return false;
         }
         if base.clients.permits(
@@ -272,10 +279,14 @@ impl Edge {
 
         let proxy = self.proxies.worker(client, Kind::Dealer);
         let sessions = &mut self.sessions;
+        if sessions
+            .terms()
+            .is_some_and(|it| !fits(&message, it.limits()))
+        {
+            return;
+        }
+
         match command {
-            _ if sessions
-                .terms()
-                .is_some_and(|it| !fits(&message, it.limits())) => {}
             Command::Work { queue, credit } => {
                 proxy.register(sessions, queue, message, Some(credit))
             }
@@ -283,11 +294,15 @@ impl Edge {
             Command::Unwork { queue: name } | Command::Leave { name } => {
                 proxy.unregister(sessions, &name, message)
             }
-            Command::Working { id } => proxy.pass_report(sessions, &id, message, false),
+            Command::Working { id } => {
+                proxy.pass_report(sessions, &id, message, ReportKind::Progress)
+            }
             Command::Done { id }
             | Command::Failed { id, .. }
             | Command::Retry { id, .. }
-            | Command::Reject { id, .. } => proxy.pass_report(sessions, &id, message, true),
+            | Command::Reject { id, .. } => {
+                proxy.pass_report(sessions, &id, message, ReportKind::Final)
+            }
             _ => {}
         }
     }
@@ -300,10 +315,12 @@ impl Edge {
         name: &[u8],
         joins: bool,
     ) -> bool {
-        let shared = groups::parts(name).filter(|it| !self.rules.local().covers(it.1));
-        let Some((group, prefix)) = shared else {
+        let Some((group, prefix)) = groups::parts(name) else {
             return false;
         };
+        if self.rules.local().covers(prefix) {
+            return false;
+        }
 
         let proxy = self.proxies.worker(client, Kind::Dealer);
         if joins {
@@ -356,25 +373,29 @@ impl Edge {
         context.base.patterns.router.hold_snapshots(|prefix| {
             let with_values =
                 Prefixes::from_iter([Bytes::copy_from_slice(prefix)]).and(rules.keeping());
-            let is_here = |it: &Bytes| values.covers(it) || self.rules.local().covers(it);
-            let allowed = self.sessions.terms().map(|it| it.allowed(Right::Subscribe));
-            allowed.is_some_and(|it| !with_values.and(it).iter().all(is_here))
+            let is_at_edge = |it: &Bytes| values.covers(it) || self.rules.local().covers(it);
+            let Some(terms) = self.sessions.terms() else {
+                return false;
+            };
+            let permitted = with_values.and(terms.allowed(Right::Subscribe));
+            !permitted.iter().all(is_at_edge)
         });
+        let is_confirmed = |prefix: &Bytes, terms: &Terms| {
+            let asked = Prefixes::from_iter([prefix.clone()]).and(terms.allowed(Right::Subscribe));
+            let has_topics = asked
+                .iter()
+                .all(|it| is_reserved(it) || rules.keeps_all(it) || topics.covers(it));
+            has_topics
+                && asked
+                    .and(rules.keeping())
+                    .iter()
+                    .all(|it| values.covers(it))
+        };
         self.withheld.retain(|(client, prefix), until| {
-            let waits = self
-                .sessions
-                .terms()
-                .filter(|_| context.now < *until)
-                .is_some_and(|terms| {
-                    let asked =
-                        Prefixes::from_iter([prefix.clone()]).and(terms.allowed(Right::Subscribe));
-                    asked.iter().any(|prefix| {
-                        !is_reserved(prefix) && !rules.keeps_all(prefix) && !topics.covers(prefix)
-                    }) || asked
-                        .and(rules.keeping())
-                        .iter()
-                        .any(|it| !values.covers(it))
-                });
+            let waits = match self.sessions.terms() {
+                Some(terms) => context.now < *until && !is_confirmed(prefix, terms),
+                None => false,
+            };
             if !waits {
                 context
                     .base

@@ -71,12 +71,12 @@ impl Probe {
             self.least = least;
             self.most = most;
         }
-        (self.trips, self.counted_at) =
-            if self.counted_at - earlier.counted_at >= HUB_CLOCK_PRECISION {
-                (earlier.trips.saturating_add(1), self.counted_at)
-            } else {
-                (earlier.trips, earlier.counted_at)
-            };
+        if self.counted_at - earlier.counted_at >= HUB_CLOCK_PRECISION {
+            self.trips = earlier.trips.saturating_add(1);
+        } else {
+            self.trips = earlier.trips;
+            self.counted_at = earlier.counted_at;
+        }
         self
     }
 
@@ -95,18 +95,20 @@ impl HubClock {
     }
 
     pub(super) fn measured_at(&self, context: &Context<'_>) -> Option<Nanos> {
-        Some(self.own(context)?.1)
+        let (_, at) = self.own(context)?;
+        Some(at)
     }
 
     /// The hub's clock minus this node's uptime, or `None` until the hub's clock is measured.
     pub(super) fn start(&self, context: &Context<'_>) -> Option<Nanos> {
-        Some(self.own(context)?.0.start)
+        let (era, _) = self.own(context)?;
+        Some(era.start)
     }
 
     /// How many nanoseconds the hub's clock is ahead of the edge's clock.
     pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
         let start = Saturating(context.base.values().clock_start().get().into());
-        Some((self.own(context)?.0.start - start).0 as i64)
+        Some((self.start(context)? - start).0 as i64)
     }
 
     /// For each known process of the edge, the offset that converts its uptime to the hub's time.
@@ -135,8 +137,8 @@ impl HubClock {
         Moment {
             uptime: stamp_of(uptime),
             at_edge: stamp_of(at_edge),
-            at_hub: stamp_of(own.map_or(guess, |it| it.0.start + uptime)),
-            measured_ago: own.map(|it| stamp_of(uptime - it.1)),
+            at_hub: stamp_of(own.map_or(guess, |(era, _)| era.start + uptime)),
+            measured_ago: own.map(|(_, at)| stamp_of(uptime - at)),
         }
     }
 
@@ -156,10 +158,10 @@ impl HubClock {
     }
 
     pub(super) fn adopt(&mut self, context: &Context<'_>, from: Instance, readings: &Readings) {
-        let needed = [self.measured, readings.hub].map(|it| Some(it?.0.node));
+        let needed = [self.measured, readings.hub].map(|it| it.map(|(era, _)| era.node));
         self.uptimes.learn(context, from, readings, &needed);
-        let at = |it| self.convert(context, it).map(|it| it.1);
-        if at(readings.hub) > at(self.measured) {
+        let time_of = |measured| self.convert(context, measured).map(|(_, at)| at);
+        if time_of(readings.hub) > time_of(self.measured) {
             self.measured = readings.hub;
         }
         self.version += 1;
@@ -169,22 +171,24 @@ impl HubClock {
     /// confirms the current estimate. A single delayed ping must not determine the stamps of
     /// writes.
     pub(super) fn is_settled_by(&self, context: &Context<'_>, probe: &Probe) -> bool {
-        let holds = |(era, at): (Era, Nanos)| {
+        let is_confirmed = |(era, at): (Era, Nanos)| {
             (probe.least..=probe.most).contains(&era.start) && probe.since <= probe.least + at
         };
-        probe.is_precise() || self.own(context).is_some_and(holds)
+        probe.is_precise() || self.own(context).is_some_and(is_confirmed)
     }
 
     pub(super) fn measure(&mut self, context: &mut Context<'_>, probe: &Probe) {
         let Probe { least, most, .. } = *probe;
         let known = self.own(context);
-        let (start, since) = match known.map(|it| it.0) {
-            Some(it) if (least - HUB_CLOCK_STEP..=most + HUB_CLOCK_STEP).contains(&it.start) => {
-                (it.start.clamp(least, most), it.since)
+        let (start, since) = match known {
+            Some((era, _))
+                if (least - HUB_CLOCK_STEP..=most + HUB_CLOCK_STEP).contains(&era.start) =>
+            {
+                (era.start.clamp(least, most), era.since)
             }
             _ => ((least + most) / Saturating(2), probe.since),
         };
-        let at = known.map_or(probe.sent, |it| probe.sent.max(it.1 + Saturating(1)));
+        let at = known.map_or(probe.sent, |(_, at)| probe.sent.max(at + Saturating(1)));
         self.set(context, start, since, at);
     }
 

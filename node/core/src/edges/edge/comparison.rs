@@ -42,7 +42,7 @@ impl Comparison {
     ) -> Self {
         let values = values
             .take(MAX_VALUES)
-            .map(|(name, it)| (salt.hash(name), (salt.hash(it), it.clone())));
+            .map(|(name, value)| (salt.hash(name), (salt.hash(value), value.clone())));
         let mut new = Self {
             salt,
             values: values.collect(),
@@ -91,8 +91,15 @@ impl Comparison {
                 let buckets = std::mem::take(&mut self.buckets);
                 self.list(stream, |key| differing.contains(&bucket_of(key, buckets)));
             }
-            Compare::Unchanged(key) => return Ok(Some(self.values.remove(&key).ok_or(Broken)?.1)),
-            Compare::Changed(keys) => keys.iter().for_each(|it| _ = self.values.remove(it)),
+            Compare::Unchanged(key) => {
+                let (_, value) = self.values.remove(&key).ok_or(Broken)?;
+                return Ok(Some(value));
+            }
+            Compare::Changed(keys) => {
+                for key in &keys {
+                    self.values.remove(key);
+                }
+            }
             _ => return Err(Broken),
         }
         Ok(None)
@@ -101,15 +108,18 @@ impl Comparison {
     /// Ends the comparison. Returns the edge's copies of the values that the hub has not sent,
     /// because they are the same on both sides.
     pub(super) fn finish(&mut self) -> impl Iterator<Item = Bytes> + use<> {
-        std::mem::take(self).values.into_values().map(|it| it.1)
+        std::mem::take(self)
+            .values
+            .into_values()
+            .map(|(_, value)| value)
     }
 
     fn digests(&self) -> impl Iterator<Item = (Key, Digest)> {
-        self.values.iter().map(|(key, it)| (*key, it.0))
+        self.values.iter().map(|(key, (digest, _))| (*key, *digest))
     }
 
     fn list(&self, stream: &mut Stream, is_listed: impl Fn(Key) -> bool) {
-        let listed: Vec<_> = self.digests().filter(|it| is_listed(it.0)).collect();
+        let listed: Vec<_> = self.digests().filter(|(key, _)| is_listed(*key)).collect();
         for part in listed.chunks(MAX_ITEMS) {
             stream.send(&Frame::Compare(Compare::Known(self.salt, part.to_vec())));
         }

@@ -31,10 +31,11 @@ impl Edge {
             && !base.mesh().knows_disks()
             && self.own_backlog(base) == Backlog::default()
             && base.queues().owner().waiting_in(MESSAGES_OUTBOX) == 0;
+        let (is_outbox_full, _) = base.router().overflow();
         let custody = Custody {
             is_open: !ends_empty,
             founder: self.is_founder.then_some(base.mesh().me().0),
-            is_outbox_full: base.router().overflow().0,
+            is_outbox_full,
         };
         self.uplink.report_custody(context, custody);
     }

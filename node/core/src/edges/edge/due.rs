@@ -44,8 +44,13 @@ impl Due {
                 spans,
             });
             if last.range().end < messages.len() {
-                guard =
-                    Guard::new([(!deletes(last, messages)).then(|| &messages[last.range()]); 2]);
+                // The next write must replace the value that this one leaves.
+                let value = if deletes(last, messages) {
+                    None
+                } else {
+                    Some(&messages[last.range()])
+                };
+                guard = Guard::new([value; 2]);
             }
         }
     }

@@ -55,17 +55,22 @@ impl Facts {
         let known = self.nodes.len();
         self.nodes
             .retain(|it, _| base.mesh().is_live(*it) || base.sessions().has_member(*it));
-        let since = self.differing_since.unwrap_or(base.context.now);
-        self.differing_since = (!self.agree(base.mesh())).then_some(since);
+        if self.agree(base.mesh()) {
+            self.differing_since = None;
+        } else {
+            self.differing_since.get_or_insert(base.context.now);
+        }
         let live = base.mesh().live().iter().copied().collect();
-        std::mem::replace(&mut self.live, live) != self.live || self.nodes.len() < known
+        let has_live_changed = live != self.live;
+        self.live = live;
+        has_live_changed || self.nodes.len() < known
     }
 
     /// Whether all linked nodes are configured as an edge, with the same `local` prefixes as this
     /// node. Values written at a node with other settings would not enter the outbox, and the hub's
     /// values would replace them.
     pub(super) fn agree(&self, mesh: &Mesh) -> bool {
-        let local = |node| self.settings_of(node).map(|it| it.1);
+        let local = |node| self.settings_of(node).map(|(_, local)| local);
         mesh.live()
             .iter()
             .filter(|it| mesh.is_linked(**it))
@@ -84,7 +89,8 @@ impl Facts {
         self.nodes
             .keys()
             .filter(move |it| mesh.is_live(**it))
-            .filter_map(|it| Some(self.settings_of(*it)?.0))
+            .filter_map(|it| self.settings_of(*it))
+            .map(|(name, _)| name)
     }
 
     fn settings_of(&self, node: Instance) -> Option<(&String, &Prefixes)> {
@@ -97,7 +103,7 @@ impl Facts {
     fn all<'a>(&'a self, mesh: &Mesh) -> impl Iterator<Item = (Instance, &'a Fact)> {
         self.nodes
             .iter()
-            .filter(move |it| mesh.is_live(*it.0))
+            .filter(move |(node, _)| mesh.is_live(**node))
             .flat_map(|(node, facts)| facts.iter().map(move |it| (*node, it)))
     }
 

@@ -21,9 +21,17 @@ use crate::wire::edges::Notice;
 pub(super) struct Flushes {
     flushed: Flushed,
     is_asked: bool,
-    /// Used at the owner of the outbox of values. For each node whose gets wait: the number of its
-    /// latest get, and the outbox position up to which writes must reach the hub first.
-    questions: BTreeMap<Instance, (u64, Option<u64>)>,
+    /// Used at the owner of the outbox of values: the open question of each node whose gets wait.
+    questions: BTreeMap<Instance, Question>,
+}
+
+/// A node's question whether the hub has all writes from before its gets.
+#[derive(Debug)]
+struct Question {
+    /// The number of the node's latest get.
+    number: u64,
+    /// The outbox position up to which writes must reach the hub first, once it is known.
+    end: Option<u64>,
 }
 
 /// Which of this node's gets, numbered in order of arrival, no longer wait for the edge's earlier
@@ -38,7 +46,9 @@ pub(super) struct Flushed {
 
 impl Flushes {
     pub(super) fn handle_question(&mut self, node: Instance, number: u64) {
-        self.questions.entry(node).or_insert((number, None));
+        self.questions
+            .entry(node)
+            .or_insert(Question { number, end: None });
     }
 
     pub(super) fn handle_answer(&mut self, number: u64, is_partial: bool) {
@@ -66,7 +76,8 @@ impl Flushes {
         writes: Option<&Writes>,
     ) -> Flushed {
         let me = context.base.mesh().me();
-        if self.flushed.up_to < last_get && !std::mem::replace(&mut self.is_asked, true) {
+        if self.flushed.up_to < last_get && !self.is_asked {
+            self.is_asked = true;
             let keeper = context
                 .base
                 .mesh()
@@ -81,13 +92,19 @@ impl Flushes {
             }
         }
 
-        for (node, (number, end)) in std::mem::take(&mut self.questions) {
+        for (node, Question { number, end }) in std::mem::take(&mut self.questions) {
             let Some(writes) = writes else {
                 break;
             };
             let end = end.unwrap_or(writes.end_position());
             if !writes.has_moved(end) {
-                self.questions.insert(node, (number, Some(end)));
+                self.questions.insert(
+                    node,
+                    Question {
+                        number,
+                        end: Some(end),
+                    },
+                );
             } else if node == me {
                 self.handle_answer(number, writes.has_deferred());
             } else {

@@ -38,9 +38,9 @@ pub(super) struct Following {
     confirmed: Prefixes,
     /// The prefixes under which the hub has topics that it does not send.
     partial: BTreeSet<Bytes>,
-    /// The topics that were added by a write, until the hub has published that write. If it does
-    /// not, it may have a later value that it has left out before.
-    unheard: BTreeSet<Bytes>,
+    /// The topics that were added by a write, until the hub has published that write. If the hub
+    /// does not publish it, the hub may have a later value that it has left out before.
+    awaiting_echo: BTreeSet<Bytes>,
 }
 
 impl Following {
@@ -90,7 +90,8 @@ impl Following {
         if prefixes == *self.topics.prefixes() {
             return;
         }
-        if !std::mem::replace(&mut self.has_begun, true) {
+        if !self.has_begun {
+            self.has_begun = true;
             self.topics = OwnTopics::new(comparison.salt(), comparison.keys());
         }
 
@@ -111,17 +112,21 @@ impl Following {
     }
 
     pub(super) fn note_written(&mut self, names: &[Bytes]) {
-        let added = names.iter().filter(|it| self.topics.add(it));
-        self.unheard.extend(added.cloned());
+        for name in names {
+            let is_added = self.topics.add(name);
+            if is_added {
+                self.awaiting_echo.insert(name.clone());
+            }
+        }
     }
 
     pub(super) fn note_echo(&mut self, name: &[u8]) {
-        self.unheard.remove(name);
+        self.awaiting_echo.remove(name);
     }
 
     /// Whether the edge may lack the hub's value of an own topic. The next uplink session gets it.
     pub(super) fn may_lack_value(&self, writes: &Writes) -> bool {
-        self.unheard.iter().any(|it| !writes.has(it))
+        self.awaiting_echo.iter().any(|it| !writes.has(it))
     }
 
     pub(super) fn handle_subscribed(&mut self, is_complete: bool) {
@@ -130,10 +135,15 @@ impl Following {
         }
     }
 
-    /// Returns whether the prefix has counted as complete.
+    /// Notes that the hub has left out topics under a prefix. Returns whether the prefix has
+    /// counted as complete until now.
     pub(super) fn handle_withheld(&mut self, prefix: Bytes) -> bool {
+        if !self.topics.prefixes().contains(&prefix) {
+            return false;
+        }
         let is_confirmed = self.confirmed.contains(&prefix);
-        self.topics.prefixes().contains(&prefix) && self.partial.insert(prefix) && is_confirmed
+        let is_new = self.partial.insert(prefix);
+        is_new && is_confirmed
     }
 
     pub(super) fn is_confirmed(&self) -> bool {
@@ -142,7 +152,7 @@ impl Following {
 
     /// Whether the hub has sent its value of this own topic, if it has one.
     pub(super) fn confirms(&self, name: &[u8]) -> bool {
-        self.confirmed.covers(name) && !self.unheard.contains(name)
+        self.confirmed.covers(name) && !self.awaiting_echo.contains(name)
     }
 
     /// The prefixes under which the hub has only own topics, so that the edge has all its values.

@@ -32,9 +32,18 @@ pub(super) struct Formers {
     reported: Option<BTreeSet<TaskId>>,
 }
 
+/// Whether a worker's report ends its task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReportKind {
+    /// The task is still running.
+    Progress,
+    /// The task is done, has failed, or is given back.
+    Final,
+}
+
 impl Formers {
     pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
-        self.all.iter().map(|it| it.0)
+        self.all.iter().map(|(slot, _)| *slot)
     }
 
     /// If the `current` uplink session is at a draining node of the hub, asks that node which tasks
@@ -57,15 +66,19 @@ impl Formers {
         let tasks = tasks
             .into_iter()
             .map(|((origin, number), queue)| (TaskId { origin, number }, queue));
-        self.all
-            .push((slot, tasks.filter(|it| !reported.contains(&it.0)).collect()));
+        self.all.push((
+            slot,
+            tasks.filter(|(id, _)| !reported.contains(id)).collect(),
+        ));
     }
 
     /// Forgets the worker's ended uplink sessions at draining nodes of the hub. Returns whether any
     /// had unfinished tasks, which now no longer occupy the worker's credit.
     pub(super) fn forget_ended(&mut self, sessions: &Sessions) -> bool {
-        let ended = self.all.extract_if(.., |it| !sessions.is_open(it.0));
-        ended.filter(|it| !it.1.is_empty()).count() > 0
+        let ended = self
+            .all
+            .extract_if(.., |(slot, _)| !sessions.is_open(*slot));
+        ended.filter(|(_, tasks)| !tasks.is_empty()).count() > 0
     }
 
     /// Looks up a task on which the worker reports. If a draining node of the hub has delivered it,
@@ -83,10 +96,9 @@ impl Formers {
                 Some((*slot, tasks.get(&id)?.clone()))
             }
         });
-        if let Some(reported) = self
-            .reported
-            .as_mut()
-            .filter(|it| is_final && it.len() < MAX_REPORTED)
+        if is_final
+            && let Some(reported) = &mut self.reported
+            && reported.len() < MAX_REPORTED
         {
             reported.insert(id);
         }
@@ -102,7 +114,7 @@ impl Formers {
         command: &Bytes,
         credit: Option<u32>,
     ) -> Option<Bytes> {
-        let tasks = self.all.iter().flat_map(|it| it.1.values());
+        let tasks = self.all.iter().flat_map(|(_, tasks)| tasks.values());
         let (Some(credit), used @ 1..) = (credit, tasks.filter(|it| *it == queue).count()) else {
             return Some(command.clone());
         };
@@ -111,7 +123,7 @@ impl Formers {
             .filter(|it| *it > 0)?
             .to_string();
         let mut parts: Vec<_> = frames(command, 0..command.len())
-            .map(|it| &command[it.1])
+            .map(|(_, body)| &command[body])
             .collect();
         // Replace the frame with the credit. It is the last frame of `$zmesh.work`, and the fourth
         // frame of `$zmesh.subscribe`.

@@ -90,7 +90,7 @@ impl Keeper {
     pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
         self.profile.as_ref().is_some_and(|profile| {
             profile.mirrored.covers(prefix)
-                || !may_ask(prefix, sessions) && profile.unconfirmed.contains(prefix)
+                || (!may_ask(prefix, sessions) && profile.unconfirmed.contains(prefix))
         })
     }
 
@@ -136,20 +136,22 @@ impl Keeper {
         profile: Option<Profile>,
         rules: &mut EdgeRules,
     ) -> bool {
-        let [new, old] = [&profile, &self.profile].map(|it| Some(it.as_ref()?.version()));
-        let is_better = new > old || new == old && is_keeper(context.base, from);
-        if let Some(mut profile) = profile.filter(|_| is_better) {
+        let new_version = profile.as_ref().map(Profile::version);
+        let old_version = self.profile.as_ref().map(Profile::version);
+        let is_newer = new_version > old_version;
+        let is_better = is_newer || (new_version == old_version && is_keeper(context.base, from));
+        if is_better && let Some(mut profile) = profile {
             if !rules.knows_hub() {
                 rules.follow(context, &profile.topics);
             }
-            if let Some(older) = self.profile.as_ref().filter(|_| new > old) {
+            if is_newer && let Some(older) = &self.profile {
                 profile.inherit(older);
                 self.has_new_profile = true;
             }
             self.profile = Some(profile);
             self.noted_clock = None;
         }
-        new > old
+        is_newer
     }
 
     pub(super) fn share(&self, context: &mut Context<'_>, facts: &mut Facts) {
@@ -185,8 +187,8 @@ impl Keeper {
         rules: &mut EdgeRules,
         clock: &HubClock,
     ) -> bool {
-        let has_changed = self.follow_role(context, sessions, rules)
-            | self.watch(context, sessions, rules, clock);
+        let mut has_changed = self.follow_role(context, sessions, rules);
+        has_changed |= self.watch(context, sessions, rules, clock);
         if context.base.queues().owner().waiting_in(&profile::QUEUE) != 1 {
             self.store(context);
         }
@@ -198,12 +200,12 @@ impl Keeper {
             return self.stop(context, sessions);
         }
 
-        if let (Some(values), Some(profile), true, Some(stream)) = (
-            &mut self.values,
-            &self.profile,
-            sessions.is_flowing(self.slot),
-            sessions.stream(self.slot),
-        ) {
+        let is_flowing = sessions.is_flowing(self.slot);
+        if let Some(stream) = sessions.stream(self.slot)
+            && is_flowing
+            && let Some(values) = &mut self.values
+            && let Some(profile) = &self.profile
+        {
             values.handle_tick(context, stream, &self.wanted, &profile.written, clock);
         }
 
@@ -220,8 +222,8 @@ impl Keeper {
         rules: &mut EdgeRules,
         clock: &mut HubClock,
     ) -> bool {
-        let mut has_changed = self.follow_role(context, sessions, rules)
-            | self.watch(context, sessions, rules, clock);
+        let mut has_changed = self.follow_role(context, sessions, rules);
+        has_changed |= self.watch(context, sessions, rules, clock);
         has_changed |= self.note_clock(context, clock);
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return has_changed;
@@ -259,7 +261,8 @@ impl Keeper {
         };
         let mut has_changed = profile.note_offset(offset);
         let version = clock.version();
-        if self.values.is_some() && self.noted_clock.replace(version) != Some(version) {
+        if self.values.is_some() && self.noted_clock != Some(version) {
+            self.noted_clock = Some(version);
             has_changed |= profile.note_eras(clock.eras(context));
         }
         if has_changed {
@@ -321,7 +324,9 @@ impl Keeper {
             ..Profile::default()
         });
         let queues = context.base.queues();
-        if !queues.may_deliver(&OUTBOX) || is_new && !queues.may_deliver(&profile::QUEUE) {
+        let owns_queues =
+            queues.may_deliver(&OUTBOX) && (!is_new || queues.may_deliver(&profile::QUEUE));
+        if !owns_queues {
             return self.stop(context, sessions) || has_changed;
         }
 
@@ -330,11 +335,11 @@ impl Keeper {
             self.stop(context, sessions);
         }
 
-        if sessions.open(&mut self.slot, &Kind::Values, context.now) || self.values.is_none() {
-            self.values
-                .replace(EdgeValues::open(context, rules))
-                .into_iter()
-                .for_each(|it| it.close(context));
+        let is_new_session = sessions.open(&mut self.slot, &Kind::Values, context.now);
+        if is_new_session || self.values.is_none() {
+            if let Some(previous) = self.values.replace(EdgeValues::open(context, rules)) {
+                previous.close(context);
+            }
             self.confirmed = Prefixes::default();
             has_changed = true;
             self.has_new_profile = false;
@@ -347,7 +352,11 @@ impl Keeper {
     fn stop(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
         sessions.close(self.slot);
         self.confirmed = Prefixes::default();
-        self.values.take().map(|it| it.close(context)).is_some()
+        let Some(values) = self.values.take() else {
+            return false;
+        };
+        values.close(context);
+        true
     }
 }
 

@@ -14,7 +14,7 @@ use crate::edges::Broken;
 use crate::edges::context::{Context, fits};
 use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
-use crate::edges::timers::{DEMAND_PATIENCE, DEMAND_STORE_PAUSE, GROUP_NEWS_DELAY};
+use crate::edges::timers::{DEMAND_STORE_PAUSE, GROUP_NEWS_DELAY, LATE_GROUP_WITHIN};
 use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, groups, is_reserved};
@@ -94,7 +94,9 @@ impl Messages {
     }
 
     pub(super) fn follow_hub(&mut self, sessions: &Sessions) {
-        self.is_hub_old = (sessions.terms()).map_or(self.is_hub_old, |it| it.protocol < 2);
+        if let Some(terms) = sessions.terms() {
+            self.is_hub_old = terms.protocol < 2;
+        }
         self.is_online = sessions.terms().is_some();
     }
 
@@ -113,11 +115,13 @@ impl Messages {
             self.demand = facts.any_demand().cloned();
         }
 
-        for fact in (owner.filter(|_| !is_owner).into_iter()).flat_map(|it| facts.of(it)) {
-            match fact {
-                Fact::Demand(demand) => self.demand = Some(demand.clone()),
-                Fact::OutboxFull(is_full) => self.is_full = *is_full,
-                _ => {}
+        if !is_owner && let Some(owner) = owner {
+            for fact in facts.of(owner) {
+                match fact {
+                    Fact::Demand(demand) => self.demand = Some(demand.clone()),
+                    Fact::OutboxFull(is_full) => self.is_full = *is_full,
+                    _ => {}
+                }
             }
         }
 
@@ -146,7 +150,9 @@ impl Messages {
     /// Counts as dropped the acked messages that a group at the hub has missed, because the edge
     /// learned of the group too late to store them. Only groups whose clients ack are considered.
     fn review_unstored(&mut self, context: &mut Context<'_>) {
-        if !std::mem::replace(&mut self.was_online, self.is_online) || !self.is_online {
+        let has_stayed_online = self.was_online && self.is_online;
+        self.was_online = self.is_online;
+        if !has_stayed_online {
             doubt_unstored(context);
         }
 
@@ -197,7 +203,8 @@ impl Messages {
         }
 
         let is_full = self.lacks_room(base);
-        let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
+        let mut has_changed = self.is_full != is_full;
+        self.is_full = is_full;
         if !self.is_loaded && self.load(context.base) {
             // Restart the uplink session, because the disk has added to the hub's groups and
             // subscribers that the edge remembers. The hub must hold messages back for these
@@ -247,10 +254,11 @@ impl Messages {
                 .restore(self.unstored.clone());
         }
 
-        let new = names
-            .into_iter()
-            .filter(|it| self.demand.get_or_insert_default().insert(it.clone()));
-        new.count() > 0
+        let mut has_added = false;
+        for name in names {
+            has_added |= self.demand.get_or_insert_default().insert(name);
+        }
+        has_added
     }
 
     fn lacks_room(&self, base: &Base) -> bool {
@@ -260,15 +268,14 @@ impl Messages {
 
     fn store(&mut self, context: &mut Context<'_>) {
         let waiting = context.base.queues().owner().waiting_in(&DEMAND);
-        if let Some(demand) = self
-            .demand
-            .as_ref()
-            .filter(|it| waiting > 0 || !it.is_empty() || !self.unstored.is_empty())
-            && self.is_loaded
-            && (!self.is_stored || waiting != 1)
-            && self.next_store <= context.now
-            && context.base.mesh().knows_disks()
-        {
+        let Some(demand) = &self.demand else {
+            return;
+        };
+        let has_content = waiting > 0 || !demand.is_empty() || !self.unstored.is_empty();
+        let is_outdated = !self.is_stored || waiting != 1;
+        let may_store =
+            self.is_loaded && self.next_store <= context.now && context.base.mesh().knows_disks();
+        if has_content && is_outdated && may_store {
             let unstored = self
                 .unstored
                 .iter()
@@ -294,9 +301,9 @@ impl Messages {
         };
 
         if is_new {
-            self.after = Default::default();
-            self.sent = Default::default();
-            self.sent_bytes = Default::default();
+            self.after = 0;
+            self.sent.clear();
+            self.sent_bytes = 0;
             let added = self.demand.iter().flatten().cloned().collect();
             let removed = Vec::new();
             stream.send(&Frame::Subscribe { added, removed });
@@ -307,7 +314,9 @@ impl Messages {
             let (ids, refusal) = match frame {
                 Frame::Subscribe { added, removed } => {
                     let demand = self.demand.get_or_insert_default();
-                    removed.iter().for_each(|it| _ = demand.remove(it));
+                    for name in &removed {
+                        demand.remove(name);
+                    }
                     let room = MAX_ITEMS.saturating_sub(demand.len());
                     demand.extend(added.into_iter().take(room));
                     self.is_stored = false;
@@ -331,10 +340,11 @@ impl Messages {
                 Frame::Written(id, Err((_, text))) => (vec![id], Some(text)),
                 _ => return Err(Broken),
             };
-            self.sent_bytes -= ids
-                .iter()
-                .filter_map(|it| self.sent.remove(it))
-                .sum::<usize>();
+            for id in &ids {
+                if let Some(cost) = self.sent.remove(id) {
+                    self.sent_bytes -= cost;
+                }
+            }
             let queues = &mut context.base.patterns.queues;
             queues.end_in_outbox(&OUTBOX, &ids, refusal.as_deref(), context.now);
         }
@@ -348,7 +358,9 @@ impl Messages {
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
         let queues = &mut context.base.patterns.queues;
         let mut too_large = Vec::new();
-        if std::mem::replace(&mut self.moves, queues.owner().moves_in(&OUTBOX)) != self.moves {
+        let moves = queues.owner().moves_in(&OUTBOX);
+        if moves != self.moves {
+            self.moves = moves;
             self.after = 0;
         }
 
@@ -391,7 +403,7 @@ fn prefixes_with_credit<'a>(
     let with_credit = names.filter(|it| !demand.contains(&no_credit_mark(it)[..]));
     with_credit
         .filter_map(|it| groups::parts(it))
-        .map(|it| Bytes::copy_from_slice(it.1))
+        .map(|(_, prefix)| Bytes::copy_from_slice(prefix))
         .collect()
 }
 
@@ -400,15 +412,15 @@ fn prefixes_with_credit<'a>(
 /// that group count as lost.
 pub(super) fn doubt_unstored(context: &mut Context<'_>) {
     let storing = context.base.patterns.router.storing();
-    storing.unstored.doubt(context.now + DEMAND_PATIENCE);
+    storing.unstored.doubt(context.now + LATE_GROUP_WITHIN);
 }
 
 /// Turns messages in the outbox into dead letters if all of the hub's groups that wanted them are
 /// `gone`. Without this, a group's consumer that is down when the edge reconnects would lose the
 /// whole backlog, and nobody would notice.
 fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeSet<Bytes>) {
-    let staying: Vec<_> = demand.iter().filter_map(|it| groups::parts(it)).collect();
-    if staying.len() >= MAX_GROUPS {
+    let remaining: Vec<_> = demand.iter().filter_map(|it| groups::parts(it)).collect();
+    if remaining.len() >= MAX_GROUPS {
         // Leave all messages in the outbox. The hub's list of groups may have been cut off at its
         // limit, so a group that is missing from the list may still exist.
         return;
@@ -418,9 +430,11 @@ fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeS
     let mut orphans: BTreeMap<&[u8], Vec<OutboxId>> = BTreeMap::new();
     for OutboxEntry { task, .. } in queues.outbox(&OUTBOX, 0).filter(|it| it.is_committed) {
         let message = plain(&task.body);
-        let wants = |it: &&(&[u8], &[u8])| first_frame(&message).starts_with(it.1);
-        if let (Some(group), None) = (gone.iter().find(wants), staying.iter().find(wants)) {
-            orphans.entry(group.0).or_default().push(task.id);
+        let wants = |prefix: &[u8]| first_frame(&message).starts_with(prefix);
+        if let Some(&(group, _)) = gone.iter().find(|(_, prefix)| wants(prefix))
+            && !remaining.iter().any(|(_, prefix)| wants(prefix))
+        {
+            orphans.entry(group).or_default().push(task.id);
         }
     }
 

@@ -42,11 +42,11 @@ pub(super) struct Mirror {
 
 #[derive(Debug, Default)]
 struct Topic {
-    here: Option<Bytes>,
+    at_edge: Option<Bytes>,
     /// The topic's value at the hub, or `Some(None)` if it is deleted there. `None` if the hub has
     /// sent nothing for the topic. Once the hub has confirmed a subscription that covers the topic,
     /// that also means that it has no value.
-    there: Option<Option<Bytes>>,
+    at_hub: Option<Option<Bytes>>,
     /// When the topic's value at the edge last changed. `None` if it has not changed since this
     /// node began to watch the edge's values.
     changed_at: Option<Time>,
@@ -69,7 +69,7 @@ impl Topic {
 
     fn guard(&self, now: Time) -> Guard {
         let known = if self.is_quiet(now) {
-            &self.here
+            &self.at_edge
         } else {
             &self.expected
         };
@@ -79,23 +79,20 @@ impl Topic {
     /// Notes that the hub's value has been published at the edge. With a guard, the write is
     /// conditional, so the value does not count as the edge's value yet.
     fn note_published(&mut self, guard: Option<Guard>, now: Time) {
-        self.expected = self.there.clone().flatten();
+        self.expected = self.at_hub.clone().flatten();
         match guard {
             Some(_) => self.tried_at = Some(now),
-            None => self.here.clone_from(&self.expected),
+            None => self.at_edge.clone_from(&self.expected),
         }
     }
 
     fn cost(&self) -> usize {
-        let there = self.there.iter().flatten().map(Bytes::len);
-        TOPIC_BYTES
-            + self
-                .here
-                .iter()
-                .map(Bytes::len)
-                .chain(there)
-                .max()
-                .unwrap_or(0)
+        let edge_bytes = self.at_edge.as_ref().map_or(0, Bytes::len);
+        let hub_bytes = match &self.at_hub {
+            Some(Some(value)) => value.len(),
+            _ => 0,
+        };
+        TOPIC_BYTES + edge_bytes.max(hub_bytes)
     }
 }
 
@@ -103,7 +100,7 @@ impl Mirror {
     pub(super) fn values(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.topics
             .iter()
-            .filter_map(|(name, it)| Some((name, it.here.as_ref()?)))
+            .filter_map(|(name, it)| Some((name, it.at_edge.as_ref()?)))
     }
 
     /// The topics with this prefix and a value at the edge, each with the time of its last change,
@@ -114,12 +111,12 @@ impl Mirror {
     ) -> impl Iterator<Item = (&'a Bytes, Option<Time>)> {
         (self.topics.range::<[u8], _>((Included(prefix), Unbounded)))
             .take_while(move |(name, _)| name.starts_with(prefix))
-            .filter(|(_, topic)| topic.here.is_some())
+            .filter(|(_, topic)| topic.at_edge.is_some())
             .map(|(name, topic)| (name, topic.changed_at))
     }
 
     pub(super) fn has(&self, name: &[u8]) -> bool {
-        self.topics.get(name).is_some_and(|it| it.here.is_some())
+        self.topics.get(name).is_some_and(|it| it.at_edge.is_some())
     }
 
     pub(super) fn set_guarded(&mut self, uses_guards: bool) {
@@ -136,19 +133,19 @@ impl Mirror {
 
     /// Records a message as its topic's current value at the edge, whether a program has written it
     /// or it came from the hub.
-    pub(super) fn note_here(&mut self, chunk: &[u8], span: &Span, at: Option<Time>) {
+    pub(super) fn note_at_edge(&mut self, chunk: &[u8], span: &Span, at: Option<Time>) {
         self.change(name_of(span, chunk), |topic| {
-            topic.here = value_of(chunk, span);
+            topic.at_edge = value_of(chunk, span);
             topic.changed_at = at;
         });
     }
 
     /// Records one of the edge's own writes as its topic's current value at the hub, which has just
     /// published it.
-    pub(super) fn note_there(&mut self, chunk: &[u8], span: &Span) {
+    pub(super) fn note_at_hub(&mut self, chunk: &[u8], span: &Span) {
         self.change(name_of(span, chunk), |topic| {
             topic.expected = value_of(chunk, span);
-            topic.there = Some(topic.expected.clone());
+            topic.at_hub = Some(topic.expected.clone());
         });
     }
 
@@ -170,12 +167,12 @@ impl Mirror {
         if run.len() == 1
             && deletes(last, chunk)
             && !is_written
-            && let Some(value) = topic.and_then(|it| it.here.clone())
+            && let Some(value) = topic.and_then(|it| it.at_edge.clone())
         {
             self.offers.push((Bytes::copy_from_slice(name), value));
         }
 
-        let first = match topic.filter(|it| it.there.is_none()) {
+        let first = match topic.filter(|it| it.at_hub.is_none()) {
             // Skip the hub's messages, because the edge's own write, which is on its way to the
             // hub, is probably newer. With `keep` above 1, skip only the initial history: the hub's
             // later messages belong in the topic's history, too.
@@ -185,7 +182,7 @@ impl Mirror {
             // them up to the edge's current value, so that none is published twice.
             Some(topic) => run
                 .iter()
-                .rposition(|it| topic.here.as_deref() == Some(&chunk[it.range()]))
+                .rposition(|it| topic.at_edge.as_deref() == Some(&chunk[it.range()]))
                 .map_or(0, |at| at + 1),
             None => 0,
         };
@@ -200,7 +197,7 @@ impl Mirror {
         }
 
         self.change(name, |topic| {
-            topic.there = Some(value_of(chunk, last));
+            topic.at_hub = Some(value_of(chunk, last));
             if first < run.len() {
                 topic.note_published(guard, now);
             }
@@ -208,21 +205,22 @@ impl Mirror {
     }
 
     fn change(&mut self, name: &[u8], change: impl FnOnce(&mut Topic)) {
-        let known = self
-            .topics
-            .remove_entry(name)
-            .inspect(|it| self.bytes -= it.1.cost());
-        let (name, mut topic) =
-            known.unwrap_or_else(|| (Bytes::copy_from_slice(name), Topic::default()));
+        let (name, mut topic) = match self.topics.remove_entry(name) {
+            Some((name, topic)) => {
+                self.bytes -= topic.cost();
+                (name, topic)
+            }
+            None => (Bytes::copy_from_slice(name), Topic::default()),
+        };
         change(&mut topic);
 
-        if topic.there.as_ref() != Some(&topic.here) {
+        if topic.at_hub.as_ref() != Some(&topic.at_edge) {
             self.unsettled.insert(name.clone());
-        } else if topic.here.is_some() {
-            // Edge and hub have the same value, so let `here`, `there` and `expected` share one
+        } else if topic.at_edge.is_some() {
+            // Edge and hub have the same value, so let `at_edge`, `at_hub` and `expected` share one
             // buffer to save memory.
-            topic.there = Some(topic.here.clone());
-            topic.expected = topic.here.clone();
+            topic.at_hub = Some(topic.at_edge.clone());
+            topic.expected = topic.at_edge.clone();
         } else {
             return;
         }
@@ -241,11 +239,11 @@ impl Mirror {
         for (name, topic) in &mut self.topics {
             if !is_subscribed(name) {
                 self.bytes -= topic.cost();
-                topic.there = None;
+                topic.at_hub = None;
                 topic.is_offered = false;
                 self.bytes += topic.cost();
             }
-            if topic.there.is_none() {
+            if topic.at_hub.is_none() {
                 self.unsettled.insert(name.clone());
             }
         }
@@ -269,38 +267,40 @@ impl Mirror {
             // Leave the edge's value alone while the outbox has a write of this topic. But if the
             // hub's value is known, ignore writes that the hub does not permit, because they would
             // keep that value out for ever.
-            let waits = match topic.there {
+            let waits = match topic.at_hub {
                 Some(_) => writes.is_moving(&name),
                 None => writes.has(&name),
             };
-            if waits || !topic.is_quiet(now) || topic.tried_at.is_some_and(|at| now < at + TRANSIT)
-            {
+            let is_publishing = topic.tried_at.is_some_and(|at| now < at + TRANSIT);
+            if waits || !topic.is_quiet(now) || is_publishing {
                 self.unsettled.insert(name);
                 continue;
             }
-            let is_absent = is_confirmed(&name) || topic.here.is_none();
-            let Some(there) = topic.there.clone().or(is_absent.then_some(None)) else {
-                continue;
+            let is_absent = is_confirmed(&name) || topic.at_edge.is_none();
+            let at_hub = match &topic.at_hub {
+                Some(value) => value.clone(),
+                None if is_absent => None,
+                None => continue,
             };
 
-            let may_be_lost = topic.there.is_none() && !topic.is_offered && is_written(&name);
-            let guard = (self.uses_guards && topic.here != there)
-                .then(|| Guard::new([topic.here.as_deref(); 2]));
-            match (&topic.here, &there) {
-                (Some(here), None) if may_be_lost => {
-                    self.offers.push((name.clone(), here.clone()));
+            let may_be_lost = topic.at_hub.is_none() && !topic.is_offered && is_written(&name);
+            let guard = (self.uses_guards && topic.at_edge != at_hub)
+                .then(|| Guard::new([topic.at_edge.as_deref(); 2]));
+            match (&topic.at_edge, &at_hub) {
+                (Some(at_edge), None) if may_be_lost => {
+                    self.offers.push((name.clone(), at_edge.clone()));
                     topic.is_offered = true;
                     topic.changed_at = Some(now);
                     self.unsettled.insert(name);
                     continue;
                 }
-                (Some(here), None) => self.due.add(&deletion(&name, here), guard),
-                (here, Some(value)) if *here != there => self.due.add(value, guard),
+                (Some(at_edge), None) => self.due.add(&deletion(&name, at_edge), guard),
+                (at_edge, Some(value)) if *at_edge != at_hub => self.due.add(value, guard),
                 _ => {}
             }
 
             self.change(&name, |topic| {
-                topic.there = Some(there);
+                topic.at_hub = Some(at_hub);
                 topic.note_published(guard, now);
             });
         }
@@ -311,7 +311,7 @@ impl Mirror {
     pub(super) fn limit(&mut self, bytes: usize) {
         if self.bytes > bytes {
             let mut all = Vec::from_iter(std::mem::take(&mut self.topics));
-            all.sort_by_key(|it| it.1.changed_at.max(it.1.tried_at));
+            all.sort_by_key(|(_, topic)| topic.changed_at.max(topic.tried_at));
             self.topics = all.split_off(all.len().div_ceil(2)).into_iter().collect();
             self.unsettled.retain(|it| self.topics.contains_key(it));
             self.bytes = self.topics.values().map(Topic::cost).sum();

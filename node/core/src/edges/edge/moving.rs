@@ -45,9 +45,12 @@ impl Moving {
     /// The connection to a draining node of the hub that carries this uplink session, if there is
     /// one.
     pub(super) fn former_of(&mut self, node: Instance, number: u64) -> Option<&mut Uplink> {
-        self.formers
-            .iter_mut()
-            .find(|it| it.nodes().get(&node) >= Some(&number))
+        self.formers.iter_mut().find(|uplink| {
+            uplink
+                .nodes()
+                .get(&node)
+                .is_some_and(|highest| number <= *highest)
+        })
     }
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
@@ -75,20 +78,18 @@ impl Edge {
     }
 
     pub(super) fn remove_uplink(&mut self, context: &mut Context<'_>, client: ClientId) {
-        let is_over = |it: &mut Uplink| it.connection() == Some(client);
-        self.moving.next.take_if(is_over);
+        let is_closed = |it: &mut Uplink| it.connection() == Some(client);
+        self.moving.next.take_if(is_closed);
         if self.moving.is_former(client) {
-            self.moving.formers.retain_mut(|it| !is_over(it));
+            self.moving.formers.retain_mut(|it| !is_closed(it));
             // Announce the current uplink to the edge's nodes again. Each node then tries to resume
             // its uplink sessions, and so learns which of them ended with the closed connection.
             self.repeat_uplink(context);
         }
 
         self.uplink.disconnect(client);
-        if let Some(next) = self
-            .moving
-            .next
-            .take_if(|_| self.uplink.connection().is_none())
+        if self.uplink.connection().is_none()
+            && let Some(next) = self.moving.next.take()
         {
             self.uplink = next;
         }

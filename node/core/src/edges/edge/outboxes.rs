@@ -71,7 +71,7 @@ impl Outboxes {
             self.due.len() == self.turns.len()
         });
         invariant("the windows count exactly the unanswered tasks", || {
-            let sent: usize = self.sent.values().map(|it| it.1).sum();
+            let sent: usize = self.sent.values().map(|(_, bytes)| bytes).sum();
             sent == self.windows.values().map(|it| it.bytes).sum::<usize>()
         });
         self.windows.retain(|_, it| it.bytes > 0);
@@ -174,7 +174,9 @@ impl Outboxes {
             return Turn::Over;
         }
 
-        if std::mem::replace(&mut window.moves, queues.owner().moves_in(queue)) != window.moves {
+        let moves = queues.owner().moves_in(queue);
+        if moves != window.moves {
+            window.moves = moves;
             window.after = 0;
         }
         let mut turn = Turn::Over;
@@ -250,12 +252,13 @@ pub(super) fn backlog(base: &Base, local: &Prefixes, terms: Option<&Terms>) -> B
         if queue == MESSAGES_OUTBOX {
             backlog.refused += dead as u64;
         }
-        *match terms {
+        let counter = match terms {
             _ if queue == VALUES_OUTBOX => &mut backlog.values,
             _ if !is_outbox(queue, local) => continue,
             Some(terms) if !terms.allowed(Right::Push).covers(queue) => &mut backlog.refused,
             _ => &mut backlog.tasks,
-        } += waiting as u64;
+        };
+        *counter += waiting as u64;
         backlog.refused += dead as u64;
     }
     backlog

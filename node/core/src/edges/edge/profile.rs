@@ -74,7 +74,7 @@ impl Profile {
     }
 
     fn position_of(&self, era: &Era) -> Option<usize> {
-        let is_same = |it: &Era| (it.node, it.since) == (era.node, era.since);
+        let is_same = |it: &Era| it.node == era.node && it.since == era.since;
         self.eras.iter().position(is_same)
     }
 

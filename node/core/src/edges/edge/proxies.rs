@@ -24,6 +24,9 @@ const MAX_PROXIES: usize = 2000;
 /// sequence number at this node, or 0 for a worker.
 type Key = (ClientId, u64);
 
+/// The number in the [`Key`] of a worker.
+const WORKER: u64 = 0;
+
 /// The proxies of this edge node. Each represents a worker or a get at the hub.
 ///
 /// Invariant: `by_session` maps the number of each uplink session of a proxy to that proxy. Entries
@@ -42,7 +45,7 @@ pub(crate) struct Proxies {
     /// or with `None` for tasks of the edge's own queues.
     writing: BTreeMap<ClientId, VecDeque<(usize, Option<Slot>)>>,
     /// When each worker last got a task of the hub.
-    given_at: BTreeMap<ClientId, Time>,
+    last_task_at: BTreeMap<ClientId, Time>,
 }
 
 fn keys_of(client: ClientId) -> RangeInclusive<Key> {
@@ -51,15 +54,19 @@ fn keys_of(client: ClientId) -> RangeInclusive<Key> {
 
 impl Proxies {
     pub(crate) fn works(&self, client: ClientId) -> bool {
-        self.all.get(&(client, 0)).is_some_and(Proxy::reports_tasks)
+        self.all
+            .get(&(client, WORKER))
+            .is_some_and(Proxy::reports_tasks)
     }
 
     pub(crate) fn has_worker(&self, client: ClientId) -> bool {
-        self.all.contains_key(&(client, 0))
+        self.all.contains_key(&(client, WORKER))
     }
 
     pub(super) fn is_busy(&self, client: ClientId) -> bool {
-        self.all.range(keys_of(client)).any(|it| it.1.is_busy())
+        self.all
+            .range(keys_of(client))
+            .any(|(_, proxy)| proxy.is_busy())
     }
 
     pub(super) fn queues(&self) -> impl Iterator<Item = &Bytes> {
@@ -86,14 +93,14 @@ impl Proxies {
         self.due.extend(self.all.keys());
         self.by_session.retain(|number, key| {
             let proxy = self.all.get(key);
-            proxy.is_some_and(|it| it.slots().any(|it| it.number() == *number))
+            proxy.is_some_and(|it| it.slots().any(|slot| slot.number() == *number))
         });
     }
 
     pub(super) fn worker(&mut self, client: ClientId, kind: Kind) -> &mut Proxy {
-        self.due.insert((client, 0));
+        self.due.insert((client, WORKER));
         self.all
-            .entry((client, 0))
+            .entry((client, WORKER))
             .or_insert_with(|| Proxy::new(kind, None))
     }
 
@@ -108,13 +115,13 @@ impl Proxies {
     ) -> bool {
         let is_turn = now.as_secs() % REGISTRATION_REPEAT_EVERY.as_secs() < 2;
         let may_be_late = self
-            .given_at
+            .last_task_at
             .get(&client)
             .is_some_and(|at| is_turn || now < *at + 2 * REGISTRATION_REPEAT_EVERY);
         !may_be_late
             && self
                 .all
-                .get(&(client, 0))
+                .get(&(client, WORKER))
                 .is_some_and(|it| it.is_registered(queue, message))
     }
 
@@ -128,12 +135,12 @@ impl Proxies {
         chunk: &Bytes,
         span: &Span,
     ) -> bool {
-        let proxy = self.all.get(&(client, 0));
+        let proxy = self.all.get(&(client, WORKER));
         let Some(proxy) = proxy.filter(|it| it.is_busy() && sessions.is_open(it.slot())) else {
             return false;
         };
         proxy.send(sessions, Bytes::copy_from_slice(&chunk[span.range()]));
-        self.due.insert((client, 0));
+        self.due.insert((client, WORKER));
         true
     }
 
@@ -160,13 +167,13 @@ impl Proxies {
 
     pub(super) fn handle_closed(&mut self, sessions: &mut Sessions, client: ClientId) {
         self.writing.remove(&client);
-        self.given_at.remove(&client);
+        self.last_task_at.remove(&client);
         for (key, proxy) in self.all.range_mut(keys_of(client)) {
             proxy.close();
             self.due.insert(*key);
         }
         if self.all.len() > MAX_PROXIES && sessions.terms().is_none() {
-            self.remove(sessions, (client, 0));
+            self.remove(sessions, (client, WORKER));
         }
     }
 
@@ -178,7 +185,8 @@ impl Proxies {
     ) {
         let before = std::mem::replace(&mut self.flushed, flushed.up_to);
         if before < flushed.up_to {
-            self.due.extend(self.all.keys().filter(|it| it.1 > before));
+            self.due
+                .extend(self.all.keys().filter(|(_, number)| *number > before));
         }
         for key in std::mem::take(&mut self.due) {
             let Some(proxy) = self.all.get_mut(&key) else {
@@ -186,9 +194,9 @@ impl Proxies {
             };
             let (client, number) = key;
             if proxy.advance(context, sessions, client, number, flushed) {
-                _ = self.by_session.insert(proxy.slot().number(), key)
+                self.by_session.insert(proxy.slot().number(), key);
             } else {
-                self.remove(sessions, key)
+                self.remove(sessions, key);
             }
         }
     }
@@ -217,7 +225,9 @@ impl Proxies {
                 .range_mut(keys_of(client))
                 .find_map(|(key, proxy)| {
                     self.due.insert(*key);
-                    proxy.take(sessions).map(|it| (it.0, Some(it.1)))
+                    proxy
+                        .take(sessions)
+                        .map(|(segment, slot)| (segment, Some(slot)))
                 })?,
         };
         if let Segment::Tasks(bytes) = &segment {
@@ -225,7 +235,9 @@ impl Proxies {
                 .entry(client)
                 .or_default()
                 .push_back((bytes.len(), slot));
-            self.given_at.extend(slot.map(|_| (client, now)));
+            if slot.is_some() {
+                self.last_task_at.insert(client, now);
+            }
         }
         Some(segment)
     }
@@ -250,10 +262,12 @@ impl Proxies {
             if written < left {
                 writing.push_front((left - written, slot));
             }
-            match slot.map(|it| sessions.stream(it)) {
-                Some(Some(stream)) => stream.send(&Frame::Delivered(written as u64)),
-                Some(None) => {}
-                None => context.enter().handle_written(client, written),
+            let Some(slot) = slot else {
+                context.enter().handle_written(client, written);
+                continue;
+            };
+            if let Some(stream) = sessions.stream(slot) {
+                stream.send(&Frame::Delivered(written as u64));
             }
         }
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::flushes::Flushed;
-use super::formers::Formers;
+use super::formers::{Formers, ReportKind};
 use super::sessions::{Sessions, Slot};
 use crate::clients::Segment;
 use crate::command::{MAX_CREDIT, without_serial};
@@ -40,9 +40,8 @@ pub(super) struct Proxy {
     kind: Kind,
     slot: Slot,
     formers: Formers,
-    /// For each queue, the command with which the worker has registered, and the credit in that
-    /// command.
-    registrations: BTreeMap<Bytes, (Bytes, Option<u32>)>,
+    /// The worker's registration for each queue.
+    registrations: BTreeMap<Bytes, Registration>,
     /// The worker's reports of done or failed tasks that the hub may lack. The hub has a report
     /// once it has acked the uplink session's bytes up to the given offset.
     reports: VecDeque<(Bytes, u64)>,
@@ -54,6 +53,14 @@ pub(super) struct Proxy {
     /// Whether the client has joined a group after sending `$zmesh.notices`. The hub must then tell
     /// it whether the group is new.
     has_notices: bool,
+}
+
+#[derive(Debug)]
+struct Registration {
+    /// The command with which the worker has registered.
+    command: Bytes,
+    /// The credit in that command.
+    credit: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +107,7 @@ impl Proxy {
     }
 
     pub(super) fn reports_tasks(&self) -> bool {
-        let credit: Option<u32> = self.registrations.values().map(|it| it.1).sum();
+        let credit: Option<u32> = self.registrations.values().map(|it| it.credit).sum();
         credit.is_some_and(|it| (1..=MAX_UNREAD).contains(&it))
     }
 
@@ -119,7 +126,7 @@ impl Proxy {
     }
 
     fn acks(&self) -> bool {
-        self.registrations.values().any(|it| it.1.is_some())
+        self.registrations.values().any(|it| it.credit.is_some())
     }
 
     pub(super) fn close(&mut self) {
@@ -133,13 +140,16 @@ impl Proxy {
     }
 
     pub(super) fn note_notices(&mut self, sessions: &mut Sessions) {
-        if !std::mem::replace(&mut self.has_notices, true) {
-            self.tell_notices(sessions);
+        if !self.has_notices {
+            self.has_notices = true;
+            self.announce_notices(sessions);
         }
     }
 
-    fn tell_notices(&self, sessions: &mut Sessions) {
-        if let Some(stream) = sessions.stream(self.slot).filter(|_| self.has_notices) {
+    fn announce_notices(&self, sessions: &mut Sessions) {
+        if let Some(stream) = sessions.stream(self.slot)
+            && self.has_notices
+        {
             stream.send(&Frame::Delivered(HAS_NOTICES));
         }
     }
@@ -156,7 +166,11 @@ impl Proxy {
                 self.send_registration(sessions, message);
             }
             if self.registrations.len() < MAX_QUEUES || self.registrations.contains_key(&queue) {
-                self.registrations.insert(queue, (message, credit));
+                let registration = Registration {
+                    command: message,
+                    credit,
+                };
+                self.registrations.insert(queue, registration);
             }
         }
     }
@@ -175,7 +189,7 @@ impl Proxy {
     pub(super) fn is_registered(&self, queue: &[u8], message: &[u8]) -> bool {
         self.registrations
             .get(queue)
-            .is_some_and(|it| it.0 == message)
+            .is_some_and(|it| it.command == message)
     }
 
     pub(super) fn unregister(&mut self, sessions: &mut Sessions, queue: &[u8], message: Bytes) {
@@ -188,12 +202,15 @@ impl Proxy {
     /// Resends to the hub the worker's registrations for the queues that `is_due` selects, each
     /// with the credit that is available now.
     fn repeat(&self, sessions: &mut Sessions, is_due: impl Fn(&Bytes) -> bool) {
-        let due = self
-            .registrations
-            .iter()
-            .filter(|it| self.phase == Phase::Working && is_due(it.0));
-        for message in due.filter_map(|(queue, it)| self.formers.limit(queue, &it.0, it.1)) {
-            self.send_registration(sessions, message);
+        if self.phase != Phase::Working {
+            return;
+        }
+        for (queue, Registration { command, credit }) in &self.registrations {
+            if is_due(queue)
+                && let Some(message) = self.formers.limit(queue, command, *credit)
+            {
+                self.send_registration(sessions, message);
+            }
         }
     }
 
@@ -204,12 +221,13 @@ impl Proxy {
         sessions: &mut Sessions,
         id: &[u8],
         message: Bytes,
-        is_final: bool,
+        kind: ReportKind,
     ) {
+        let is_final = kind == ReportKind::Final;
         match self
             .formers
             .find(id, is_final)
-            .filter(|it| sessions.is_open(it.0))
+            .filter(|(slot, _)| sessions.is_open(*slot))
         {
             Some((slot, queue)) => {
                 send(sessions, slot, message);
@@ -226,17 +244,17 @@ impl Proxy {
         });
         self.send(sessions, message.clone());
         self.report_bytes += message.len();
-        self.reports.push_back((
-            message,
-            sessions.stream(self.slot).map_or(u64::MAX, |it| it.end()),
-        ));
+        let end = sessions.stream(self.slot).map_or(u64::MAX, |it| it.end());
+        self.reports.push_back((message, end));
         while self.report_bytes > MAX_REPORT_BYTES {
             self.drop_report();
         }
     }
 
     fn drop_report(&mut self) {
-        self.report_bytes -= self.reports.pop_front().map_or(0, |it| it.0.len());
+        if let Some((message, _)) = self.reports.pop_front() {
+            self.report_bytes -= message.len();
+        }
     }
 
     /// Asks the hub to give the client no more tasks, and to answer when the client has no
@@ -247,10 +265,9 @@ impl Proxy {
         }
         let queues: Vec<_> = self.queues().cloned().collect();
         self.phase = Phase::Retiring;
-        sessions
-            .stream(self.slot)
-            .into_iter()
-            .for_each(|it| it.send(&Frame::Retire(queues.clone())));
+        if let Some(stream) = sessions.stream(self.slot) {
+            stream.send(&Frame::Retire(queues));
+        }
     }
 
     /// Opens the uplink session of this worker or get when possible. It also stops new tasks for a
@@ -264,8 +281,8 @@ impl Proxy {
         number: u64,
         flushed: Flushed,
     ) -> bool {
-        let has_writes = number > flushed.up_to;
-        let must_retire = context.common.is_retiring || context.common.is_leaving && self.acks();
+        let awaits_writes = number > flushed.up_to;
+        let must_retire = context.common.is_retiring || (context.common.is_leaving && self.acks());
         let is_lost = self.phase == Phase::Retiring && !sessions.is_open(self.slot);
         match self.get.clone() {
             Some(_) if !self.is_busy() => return false,
@@ -277,13 +294,13 @@ impl Proxy {
                     .fail_get(client, &message, OFFLINE);
                 return false;
             }
-            Some((message, until)) if has_writes && until <= context.now => {
+            Some((message, until)) if awaits_writes && until <= context.now => {
                 let services = &mut context.base.patterns.services;
                 services.fail_get(client, &message, BEHIND);
                 return false;
             }
             Some((message, _)) => {
-                if !has_writes && sessions.open(&mut self.slot, &self.kind, context.now) {
+                if !awaits_writes && sessions.open(&mut self.slot, &self.kind, context.now) {
                     if let Some(stream) = sessions.stream(self.slot)
                         && number <= flushed.partial_up_to
                     {
@@ -306,7 +323,7 @@ impl Proxy {
         while self
             .reports
             .front()
-            .is_some_and(|it| it.1 <= stream.acked())
+            .is_some_and(|(_, end)| *end <= stream.acked())
         {
             self.drop_report();
         }
@@ -351,11 +368,11 @@ impl Proxy {
         if (is_working || !self.reports.is_empty())
             && sessions.open(&mut self.slot, &self.kind, now)
         {
-            self.tell_notices(sessions);
+            self.announce_notices(sessions);
             self.report_bytes = 0;
-            std::mem::take(&mut self.reports)
-                .into_iter()
-                .for_each(|it| self.report(sessions, it.0));
+            for (message, _) in std::mem::take(&mut self.reports) {
+                self.report(sessions, message);
+            }
             self.repeat(sessions, |_| true);
         }
     }
@@ -373,7 +390,7 @@ impl Proxy {
                 Ok(Frame::Holding(tasks)) if self.formers.is_asking() => {
                     self.formers.add(std::mem::take(&mut self.slot), tasks);
                     self.reports = Default::default();
-                    self.report_bytes = Default::default();
+                    self.report_bytes = 0;
                 }
                 Ok(Frame::Idle) if self.phase == Phase::Retiring => self.phase = Phase::Idle,
                 _ => sessions.close(self.slot),

@@ -30,6 +30,7 @@ pub(super) fn store(context: &mut Context<'_>, queue: &Bytes, value: &[u8]) {
     if !is_last {
         queues.append_to_outbox(queue, body, RECORD_DELAY, context.now);
     }
-    let older = stored.iter().skip(usize::from(!is_synced)).map(|it| it.id);
+    let retained = if is_synced { 0 } else { 1 };
+    let older = stored.iter().skip(retained).map(|it| it.id);
     queues.end_in_outbox(queue, &Vec::from_iter(older), None, context.now);
 }

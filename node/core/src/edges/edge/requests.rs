@@ -8,7 +8,7 @@ use super::sessions::{Sessions, Slot};
 use crate::clients::ClientKind;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, fits};
-use crate::edges::requests::{Asked, Request};
+use crate::edges::requests::{Outstanding, Request};
 use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
 use crate::memory::compact;
@@ -31,7 +31,7 @@ pub(super) struct Requests {
     /// The internal client that passes the hub's requests to the edge's workers. It ends with the
     /// uplink session.
     requester: Option<ClientId>,
-    asked: Asked<RequestId>,
+    outstanding: Outstanding<RequestId>,
     /// The services of this node's workers, each with its credit.
     offers: Vec<(Bytes, u32)>,
     has_offered: bool,
@@ -39,16 +39,16 @@ pub(super) struct Requests {
 
 impl Requests {
     pub(super) fn is_idle(&self) -> bool {
-        self.asked.is_empty()
+        self.outstanding.is_empty()
     }
 
     pub(super) fn note_heard(&mut self, now: Time) {
-        self.asked.note_heard(now);
+        self.outstanding.note_heard(now);
     }
 
     /// The uplink session for requests, the number of unsent requests, and the age of the oldest.
     pub(super) fn waiting(&self, now: Time) -> (Slot, (u64, Option<Time>)) {
-        (self.slot, self.asked.waiting(now))
+        (self.slot, self.outstanding.waiting(now))
     }
 
     /// Updates which services this node offers to the hub, and which requests it forwards there.
@@ -64,14 +64,17 @@ impl Requests {
             .services()
             .offers()
             .into_iter()
-            .filter(|it| !local.covers(&it.0))
+            .filter(|(service, _)| !local.covers(service))
             .take(MAX_ITEMS)
             .collect();
         facts.share(
             context,
-            Fact::Offered(offers.iter().map(|it| it.0.clone()).collect()),
+            Fact::Offered(offers.iter().map(|(service, _)| service.clone()).collect()),
         );
-        self.has_offered &= std::mem::replace(&mut self.offers, offers) == self.offers;
+        if offers != self.offers {
+            self.has_offered = false;
+        }
+        self.offers = offers;
 
         let served = facts.offered_elsewhere(context.base.mesh());
         let forwarding = Forwarding::new(local.clone(), served, sessions.terms().is_some());
@@ -113,12 +116,12 @@ impl Requests {
             return None;
         }
         let offers = self.offers.clone();
-        let asked = self.asked.take_unsent();
+        let outstanding = self.outstanding.take_unsent();
         Some(std::mem::replace(
             self,
             Self {
                 offers,
-                asked,
+                outstanding,
                 ..Self::default()
             },
         ))
@@ -149,7 +152,7 @@ impl Requests {
             && let Some(requester) = self.requester.take()
         {
             context.close(requester);
-            for id in self.asked.take_sent(|_| true) {
+            for id in self.outstanding.take_sent(|_| true) {
                 fail(
                     context,
                     id,
@@ -170,13 +173,16 @@ impl Requests {
             self.requester
                 .is_some_and(|it| context.base.services().asks(it))
         };
-        sessions.peek(self.slot).is_some_and(|stream| {
-            !sessions.is_flowing(self.slot) && self.asked.would_resend_expired(stream, now)
-                || is_offline
-                    && !self.offers.is_empty()
-                    && !is_serving()
-                    && self.asked.may_get_expired(stream, now)
-        })
+        let Some(stream) = sessions.peek(self.slot) else {
+            return false;
+        };
+        if !sessions.is_flowing(self.slot) && self.outstanding.would_resend_expired(stream, now) {
+            return true;
+        }
+        is_offline
+            && !self.offers.is_empty()
+            && !is_serving()
+            && self.outstanding.may_get_expired(stream, now)
     }
 
     /// Fails new requests for the hub while the uplink is down. Earlier requests go on waiting if
@@ -184,9 +190,9 @@ impl Requests {
     fn wait_for_uplink(&mut self, context: &mut Context<'_>, has_session: bool) {
         let mut failed = Vec::new();
         if has_session {
-            _ = self.asked.send(context, None)
+            _ = self.outstanding.send(context, None)
         } else {
-            failed.extend(self.asked.take_all())
+            failed.extend(self.outstanding.take_all())
         }
         let services = &mut context.base.patterns.services;
         failed.extend(std::iter::from_fn(|| services.take_forwarded()).map(|it| it.id));
@@ -203,14 +209,15 @@ impl Requests {
         terms: &Terms,
         is_flowing: bool,
     ) {
-        if !std::mem::replace(&mut self.has_offered, true) {
+        if !self.has_offered {
+            self.has_offered = true;
             stream.send(&Frame::Serve(self.offers.clone()));
         }
 
         while let Some(new) = context.base.patterns.services.take_forwarded() {
             if !fits(&new.body, terms.limits()) {
                 fail(context, new.id, Code::BadRequest, TOO_LARGE);
-            } else if stream.backlog() + self.asked.memory() >= MAX_BACKLOG {
+            } else if stream.backlog() + self.outstanding.memory() >= MAX_BACKLOG {
                 let text = "too many bytes wait for the uplink: ask later";
                 fail(context, new.id, Code::Busy, text);
             } else {
@@ -219,13 +226,15 @@ impl Requests {
                     service: new.service,
                     body: compact(&new.body),
                 };
-                self.asked.add(request, new.id, new.until, context.now);
+                self.outstanding
+                    .add(request, new.id, new.until, context.now);
             }
         }
 
         // Send the waiting requests, and ignore the expired ones that the call returns. Their
         // requesters have already got a timeout error.
-        self.asked.send(context, is_flowing.then_some(&mut *stream));
+        self.outstanding
+            .send(context, is_flowing.then_some(&mut *stream));
         self.send_replies(context, stream, terms);
     }
 
@@ -251,7 +260,7 @@ impl Requests {
         local: &Prefixes,
     ) -> Result<(), Broken> {
         while let Some(frame) = stream.take()? {
-            let (frame, deadline) = self.asked.receive(frame, context.now);
+            let (frame, deadline) = self.outstanding.receive(frame, context.now);
             match frame {
                 Frame::Request { id, service, body } if !local.covers(&service) => {
                     let requester = self.requester.ok_or(Broken)?;
@@ -261,11 +270,11 @@ impl Requests {
                     let code = |name: &str| {
                         Code::ALL
                             .iter()
-                            .find(|it| it.0 == name)
-                            .map_or(Code::WorkerLost, |it| it.1)
+                            .find(|(known, _)| *known == name)
+                            .map_or(Code::WorkerLost, |(_, code)| *code)
                     };
-                    let id = self.asked.answer(&id).ok_or(Broken)?;
-                    let reply = reply.map_err(|it| (code(&it.0), it.1));
+                    let id = self.outstanding.answer(&id).ok_or(Broken)?;
+                    let reply = reply.map_err(|(name, text)| (code(&name), text));
                     context
                         .base
                         .patterns

@@ -76,14 +76,12 @@ impl EdgeRules {
 
         let before = std::mem::replace(&mut self.hub, HubRules::new(rules.to_vec()));
         let router = &mut context.base.patterns.router;
-        self.hub
-            .keeping()
-            .iter()
-            .for_each(|it| router.set_group(&groups::name(b"", it), true));
-        before
-            .keeping()
-            .iter()
-            .for_each(|it| router.set_group(&groups::name(b"", it), false));
+        for prefix in self.hub.keeping().iter() {
+            router.set_group(&groups::name(b"", prefix), true);
+        }
+        for prefix in before.keeping().iter() {
+            router.set_group(&groups::name(b"", prefix), false);
+        }
 
         let OwnRules {
             topics,

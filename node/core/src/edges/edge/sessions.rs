@@ -52,12 +52,12 @@ impl Slot {
 
 impl Sessions {
     pub(super) fn holder(&self) -> Option<Instance> {
-        self.route.as_ref().map(|it| it.0)
+        self.route.as_ref().map(|(holder, _)| *holder)
     }
 
     /// The hub's rules and limits, or `None` while the edge is offline.
     pub(super) fn terms(&self) -> Option<&Rc<Terms>> {
-        self.route.as_ref().map(|it| &it.1)
+        self.route.as_ref().map(|(_, terms)| terms)
     }
 
     pub(super) fn since(&self) -> Time {
@@ -77,8 +77,10 @@ impl Sessions {
         self.steps.clear();
         let mut first = 1;
         for open in self.streams.keys().copied().chain([self.last + 1]) {
-            self.steps
-                .extend((first < open).then_some((open - 1, Step::CloseFrom(first))));
+            // The sessions between two open ones have ended.
+            if first < open {
+                self.steps.push((open - 1, Step::CloseFrom(first)));
+            }
             first = open + 1;
         }
         self.steps
@@ -106,11 +108,11 @@ impl Sessions {
     /// node.
     pub(super) fn handle_former(&mut self, highest: u64) {
         self.former = self.former.max(highest);
-        let over = self
+        let ending = self
             .streams
             .range(..=highest)
-            .filter(|it| self.restartable.contains(it.0) || !it.1.speaks(2));
-        for number in over.map(|it| *it.0).collect::<Vec<_>>() {
+            .filter(|(number, stream)| self.restartable.contains(number) || !stream.speaks(2));
+        for number in ending.map(|(number, _)| *number).collect::<Vec<_>>() {
             self.end(number);
         }
     }
@@ -157,9 +159,9 @@ impl Sessions {
     }
 
     pub(super) fn stream(&mut self, slot: Slot) -> Option<&mut Stream> {
-        self.streams
-            .get_mut(&slot.number)
-            .inspect(|_| _ = self.touched.insert(slot.number))
+        let stream = self.streams.get_mut(&slot.number)?;
+        self.touched.insert(slot.number);
+        Some(stream)
     }
 
     pub(super) fn close(&mut self, slot: Slot) {
@@ -194,11 +196,12 @@ impl Sessions {
                 self.resuming.insert(number);
                 self.steps.push((number, Step::Resume));
             }
-            (step, stream) => {
-                if stream.is_none_or(|it| it.handle(step, now).is_err()) {
+            (step, Some(stream)) => {
+                if stream.handle(step, now).is_err() {
                     self.end(number);
                 }
             }
+            (_, None) => self.end(number),
         }
     }
 

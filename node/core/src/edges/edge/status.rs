@@ -117,15 +117,17 @@ impl Edge {
     }
 
     pub(in crate::edges) fn is_busy_with(&self, client: ClientId) -> bool {
-        self.sessions.terms().is_some()
-            && if self.uplink.connection() == Some(client) || self.moving.is_former(client) {
-                !self.sessions.is_flushed()
-                    || !self.requests.is_idle()
-                    || !self.former_requests.is_empty()
-                    || self.proxies.is_any_busy()
-            } else {
-                self.proxies.is_busy(client)
-            }
+        if self.sessions.terms().is_none() {
+            return false;
+        }
+        let is_uplink = self.uplink.connection() == Some(client) || self.moving.is_former(client);
+        if !is_uplink {
+            return self.proxies.is_busy(client);
+        }
+        !self.sessions.is_flushed()
+            || !self.requests.is_idle()
+            || !self.former_requests.is_empty()
+            || self.proxies.is_any_busy()
     }
 
     /// Whether this draining node need not wait for the uplink any longer. Its queued published

@@ -90,10 +90,12 @@ impl HeldTopics {
         rules: &EdgeRules,
     ) -> bool {
         let me = context.base.mesh().me();
-        let holds = match self.is_in_doubt || context.base.mesh().was_paused() {
-            _ if sessions.holder().is_some_and(|it| it != me) => Some(false),
-            true => context.enter().endpoints().may_publish(UPLINK_ELECTION),
-            false => Some(true),
+        let holds = if sessions.holder().is_some_and(|it| it != me) {
+            Some(false)
+        } else if self.is_in_doubt || context.base.mesh().was_paused() {
+            context.enter().endpoints().may_publish(UPLINK_ELECTION)
+        } else {
+            Some(true)
         };
         self.is_in_doubt = holds.is_none();
         let Some(holds) = holds else {
@@ -118,27 +120,33 @@ impl HeldTopics {
             outgoing,
         };
 
-        let has_moved = self
-            .move_on(context, sessions, filter)
-            .inspect_err(|_| self.close(sessions));
-        let has_changed = !sessions.is_open(self.slot) && self.reopen(context, sessions);
-        let has_changed = has_changed || matches!(has_moved, Ok(true));
+        let mut has_changed = match self.move_on(context, sessions, filter) {
+            Ok(has_changed) => has_changed,
+            Err(Broken) => {
+                self.close(sessions);
+                false
+            }
+        };
+        if !sessions.is_open(self.slot) {
+            has_changed |= self.reopen(context, sessions);
+        }
         if self.successor.is_some() {
             return has_changed;
         }
-        let (Some(topics), true, Some(stream)) = (
-            &mut self.topics,
-            sessions.is_flowing(self.slot),
-            sessions.stream(self.slot),
-        ) else {
+        let is_flowing = sessions.is_flowing(self.slot);
+        let (Some(topics), Some(stream)) = (&mut self.topics, sessions.stream(self.slot)) else {
             return has_changed;
         };
-
-        topics
-            .advance(context, stream, &self.wanted, filter)
-            .inspect_err(|_| sessions.close(self.slot))
-            .unwrap_or(true)
-            || has_changed
+        if !is_flowing {
+            return has_changed;
+        }
+        match topics.advance(context, stream, &self.wanted, filter) {
+            Ok(has_new_subscriptions) => has_new_subscriptions || has_changed,
+            Err(Broken) => {
+                sessions.close(self.slot);
+                true
+            }
+        }
     }
 
     /// Replaces the uplink session for topics at a draining node of the hub with a session at the
@@ -192,8 +200,9 @@ impl HeldTopics {
                 .set_uplink(topics.client());
             self.carriers
                 .announce(context, String::new(), epoch, topics.client());
-            let former = self.topics.replace(topics);
-            former.into_iter().for_each(|it| context.close(it.client()));
+            if let Some(former) = self.topics.replace(topics) {
+                context.close(former.client());
+            }
         } else if let Some(topics) = self.topics.take() {
             context.report_gap(&self.wanted, topics.client());
             context.close(topics.client());

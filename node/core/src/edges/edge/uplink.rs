@@ -30,15 +30,21 @@ pub(super) struct Uplink {
     pinged_at: Option<Time>,
     reported: Backlog,
     aliases: Vec<String>,
-    /// What the hub was last told: whether the edge may hold acked data that the hub lacks, and
-    /// whether the edge's outbox of messages is full.
-    custody: Option<(bool, bool)>,
+    /// What the hub was last told about the edge's stored data.
+    custody: Option<CustodyReport>,
     /// The edge's nodes that have sessions on this uplink, each with its highest session number.
     nodes: BTreeMap<Instance, u64>,
     /// The hub's node has said that it drains.
     is_leaving: bool,
     /// Why the hub or the edge has refused the last connection.
     refusal: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct CustodyReport {
+    /// Whether the edge may hold acked data that the hub lacks.
+    is_open: bool,
+    is_outbox_full: bool,
 }
 
 impl Uplink {
@@ -92,7 +98,8 @@ impl Uplink {
     }
 
     pub(super) fn report_aliases(&mut self, context: &mut Context<'_>, aliases: Vec<String>) {
-        if let Some(connection) = self.terms().and(self.connection)
+        if self.terms().is_some()
+            && let Some(connection) = self.connection
             && self.aliases != aliases
         {
             context.write(connection, &Packet::Aliases(aliases.clone()));
@@ -101,13 +108,15 @@ impl Uplink {
     }
 
     pub(super) fn report_custody(&mut self, context: &mut Context<'_>, custody: Custody) {
-        let state = (custody.is_open, custody.is_outbox_full);
-        if let Some(connection) = self
-            .terms()
-            .filter(|it| it.protocol >= 3)
-            .and(self.connection)
-            && self.custody.replace(state) != Some(state)
+        let report = CustodyReport {
+            is_open: custody.is_open,
+            is_outbox_full: custody.is_outbox_full,
+        };
+        if self.terms().is_some_and(|it| it.protocol >= 3)
+            && let Some(connection) = self.connection
+            && self.custody != Some(report)
         {
+            self.custody = Some(report);
             context.write(connection, &Packet::Custody(custody));
         }
     }
@@ -131,8 +140,11 @@ impl Uplink {
         clock: &mut HubClock,
     ) -> Result<Option<(u64, Step)>, Broken> {
         self.heard_at = context.now;
+        if self.connection != Some(client) {
+            return Err(Broken);
+        }
+
         match packet {
-            _ if self.connection != Some(client) => return Err(Broken),
             Packet::Welcome(terms) => {
                 self.choose_pings(context, client, terms.protocol);
                 if self.terms.replace(terms).is_some() {
@@ -179,7 +191,8 @@ impl Uplink {
         let wanted = context.common.pings;
         if hub < 2 {
             self.pings = wanted.at_most_default();
-        } else if std::mem::replace(&mut self.pings, wanted) != wanted {
+        } else if self.pings != wanted {
+            self.pings = wanted;
             context.write(client, &Packet::Pings(wanted.every()));
         }
     }
@@ -192,7 +205,9 @@ impl Uplink {
         number: u64,
         step: Step,
     ) {
-        if let Some(connection) = self.terms().and(self.connection) {
+        if self.terms().is_some()
+            && let Some(connection) = self.connection
+        {
             let highest = self.nodes.entry(node).or_default();
             *highest = number.max(*highest);
             context.write(connection, &Packet::Session(node.0, number, step));
@@ -207,8 +222,8 @@ impl Uplink {
             return context.output(Output::CloseClient(connection));
         }
 
-        let news = (backlog != self.reported).then_some(backlog);
-        let pause = match news {
+        let new_backlog = (backlog != self.reported).then_some(backlog);
+        let pause = match new_backlog {
             Some(_) => BACKLOG_PING_AFTER,
             // Ping at least at the default rate while values wait in the outbox. After a jump of
             // the hub's clock, no value can be sent until a ping has measured that clock again.
@@ -220,7 +235,7 @@ impl Uplink {
             self.reported = backlog;
             context.write(
                 connection,
-                &Packet::Ping(context.now.as_nanos() as u64, news),
+                &Packet::Ping(context.now.as_nanos() as u64, new_backlog),
             );
         }
 

@@ -33,7 +33,9 @@ impl Uptimes {
     }
 
     pub(super) fn leads(&self) -> impl Iterator<Item = (u64, Nanos)> {
-        self.0.iter().filter_map(|it| Some((*it.0, highest(it.1)?)))
+        self.0
+            .iter()
+            .filter_map(|(node, seconds)| Some((*node, highest(seconds)?)))
     }
 
     /// Records the uptime of the node `from`, and the uptimes of other processes that it passes on.
@@ -49,7 +51,11 @@ impl Uptimes {
         let lead = readings.uptime - nanos(context.now);
         self.note(context, from.0, lead);
 
-        for &(node, further) in readings.leads.iter().filter(|it| it.0 != mesh.me().0) {
+        for &(node, further) in readings
+            .leads
+            .iter()
+            .filter(|(node, _)| *node != mesh.me().0)
+        {
             let known = self.lead_of(context, node);
             let may_improve = known.is_none() || !mesh.is_live(Instance(node));
             if may_improve && known < Some(lead + further - UPTIME_JITTER) {
@@ -58,10 +64,10 @@ impl Uptimes {
         }
 
         let is_needed = |node| mesh.is_live(Instance(node)) || needed.contains(&Some(node));
-        let mut ended: Vec<_> = self.leads().filter(|it| !is_needed(it.0)).collect();
+        let mut ended: Vec<_> = self.leads().filter(|(node, _)| !is_needed(*node)).collect();
         // If too many ended processes are known, forget those that started first. All nodes then
         // forget the same ones, and do not learn them from each other again.
-        ended.sort_by_key(|it| it.1);
+        ended.sort_by_key(|(_, lead)| *lead);
         for (node, _) in ended.iter().skip(MAX_ENDED) {
             self.0.remove(node);
         }
@@ -71,7 +77,7 @@ impl Uptimes {
         let seconds = self.0.entry(node).or_default();
         let second = context.now.as_secs();
         match seconds.back_mut() {
-            Some(last) if last.0 == second => last.1 = last.1.max(lead),
+            Some((last_second, highest)) if *last_second == second => *highest = lead.max(*highest),
             _ => seconds.push_back((second, lead)),
         }
         seconds.drain(..seconds.len().saturating_sub(SECONDS));
@@ -79,5 +85,5 @@ impl Uptimes {
 }
 
 fn highest(seconds: &VecDeque<(u64, Nanos)>) -> Option<Nanos> {
-    seconds.iter().map(|it| it.1).max()
+    seconds.iter().map(|(_, lead)| *lead).max()
 }

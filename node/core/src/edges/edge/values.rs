@@ -131,7 +131,7 @@ impl EdgeValues {
 
     /// Whether the edge has a value or a write of a topic that is longer than this prefix of it.
     fn has_longer(&self, prefix: &[u8]) -> bool {
-        let values = self.mirror.changes_within(prefix).map(|it| it.0);
+        let values = self.mirror.changes_within(prefix).map(|(name, _)| name);
         values
             .chain(self.writes.names_within(prefix))
             .any(|it| it.len() > prefix.len())
@@ -155,7 +155,10 @@ impl EdgeValues {
     /// Returns the prefixes that the hub has confirmed, as soon as the edge has stored all values
     /// that the hub has sent for them. Each confirmation is returned only once.
     pub(super) fn take_confirmed(&mut self, base: &Base) -> Option<Confirmed> {
-        self.has_stored(base).then(|| self.phase = Phase::Running)?;
+        if !self.has_stored(base) {
+            return None;
+        }
+        self.phase = Phase::Running;
         let subscribed = self.interest.confirmed().clone();
         let mirrored = subscribed.or(&self.following.complete());
         Some(Confirmed {
@@ -187,10 +190,11 @@ impl EdgeValues {
             match frame {
                 Frame::Messages(chunk) => {
                     let at = (self.phase != Phase::Reading).then_some(context.now);
-                    let all = spans(&chunk, WIDEST).unwrap_or_default();
-                    all.iter()
-                        .filter(|it| rules.keep_of(it.topic(&chunk)) > 0)
-                        .for_each(|it| self.mirror.note_here(&chunk, it, at));
+                    for span in spans(&chunk, WIDEST).unwrap_or_default() {
+                        if rules.keep_of(span.topic(&chunk)) > 0 {
+                            self.mirror.note_at_edge(&chunk, &span, at);
+                        }
+                    }
                 }
                 Frame::Subscribed(_) => self.phase = Phase::Read,
                 _ => {}
@@ -211,13 +215,15 @@ impl EdgeValues {
     /// They get the oldest stamp, so they replace none of the hub's values. Returns `false` if this
     /// node has not finished reading the edge's values.
     pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
-        if self.phase != Phase::Reading {
-            self.mirror
-                .values()
-                .filter(|it| !self.writes.has(it.0))
-                .for_each(|it| write::append(context, it.1, WrittenAt::Oldest));
+        if self.phase == Phase::Reading {
+            return false;
         }
-        self.phase != Phase::Reading
+        for (name, value) in self.mirror.values() {
+            if !self.writes.has(name) {
+                write::append(context, value, WrittenAt::Oldest);
+            }
+        }
+        true
     }
 
     pub(super) fn handle_tick(
@@ -323,7 +329,7 @@ impl EdgeValues {
             .flat_map(|it| self.writes.names_within(it))
             .filter(|it| !self.mirror.has(it));
         let is_new = |name: &[u8]| added.covers(name) && !asked.covers(name) && !own.has(name);
-        let values = self.mirror.values().filter(|it| is_new(it.0));
+        let values = self.mirror.values().filter(|(name, _)| is_new(name));
         let values = deleted.map(|it| (it, &nothing)).chain(values);
 
         let salt = Salt(mix(context.base.mesh().me().0 ^ context.clock()));
@@ -332,7 +338,9 @@ impl EdgeValues {
     }
 
     fn ask_if_compared(&mut self, stream: &mut Stream) {
-        if let Some(wanted) = self.compared.take_if(|_| !self.comparison.is_asking()) {
+        if !self.comparison.is_asking()
+            && let Some(wanted) = self.compared.take()
+        {
             self.following.send(stream);
             self.interest.ask(&wanted, stream);
         }
@@ -366,7 +374,10 @@ impl EdgeValues {
     }
 
     fn knows_time(&self, context: &Context<'_>, clock: &HubClock) -> bool {
-        self.stepped_by.is_some() && self.stepped_by <= clock.measured_at(context)
+        match (self.stepped_by, clock.measured_at(context)) {
+            (Some(stepped_by), Some(measured_at)) => stepped_by <= measured_at,
+            _ => false,
+        }
     }
 
     pub(super) fn receive(
@@ -403,7 +414,7 @@ impl EdgeValues {
                 Frame::Echo(id) => {
                     let message = &self.writes.sent(id).ok_or(Broken)?.message;
                     for span in spans(message, WIDEST)? {
-                        self.mirror.note_there(message, &span);
+                        self.mirror.note_at_hub(message, &span);
                         self.following.note_echo(name_of(&span, message));
                     }
                 }

@@ -18,7 +18,7 @@ use crate::wire::edges::{Notice, Packet};
 /// Statistics on the data that waits to cross the uplink, as measured by this node, the edge's
 /// other nodes and the hub.
 ///
-/// Invariant: the statistics that were exchanged with the hub (`from_hub`, `told_hub`) are reset
+/// Invariant: the statistics that were exchanged with the hub (`from_hub`, `to_hub`) are reset
 /// whenever this node's `connection` to the hub changes.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
@@ -29,7 +29,7 @@ pub(super) struct Waits {
     members: BTreeMap<Instance, Report>,
     connection: Option<ClientId>,
     from_hub: Report,
-    told_hub: Report,
+    to_hub: Report,
     /// For each kind of data, the number of the uplink session that carries it, and a tracker of
     /// how long the data waits in that session.
     lags: BTreeMap<Item, (u64, Lag)>,
@@ -55,9 +55,10 @@ impl Waits {
     }
 
     fn follow(&mut self, connection: Option<ClientId>) {
-        if std::mem::replace(&mut self.connection, connection) != connection {
+        if self.connection != connection {
+            self.connection = connection;
             self.from_hub = Default::default();
-            self.told_hub = Default::default();
+            self.to_hub = Default::default();
         }
     }
 }
@@ -85,16 +86,16 @@ impl Edge {
         waits.follow(self.uplink.connection());
         waits.members.retain(|it, _| base.mesh().is_live(*it));
         waits.own = merged(own.into_iter().chain(waits.from_hub.read(now)));
-        if let Some(news) = waits.shared.update(waits.own.clone(), now) {
-            context.broadcast(&Notice::Waits(news));
+        if let Some(update) = waits.shared.update(waits.own.clone(), now) {
+            context.broadcast(&Notice::Waits(update));
         }
 
         let knows_waits = self.uplink.terms().is_some_and(|it| it.protocol >= 2);
-        if let Some(connection) = waits.connection.filter(|_| knows_waits) {
+        if knows_waits && let Some(connection) = waits.connection {
             let mut all = waits.all(now);
             all.retain(|it| !it.is_to_edge && it.reason != Reason::Offline);
-            if let Some(news) = waits.told_hub.update(all, now) {
-                context.write(connection, &Packet::Waits(news));
+            if let Some(update) = waits.to_hub.update(all, now) {
+                context.write(connection, &Packet::Waits(update));
             }
         }
     }
@@ -132,7 +133,8 @@ impl Edge {
         now: Time,
     ) -> Option<Wait> {
         let (number, lag) = self.waits.lags.entry(item).or_default();
-        if std::mem::replace(number, slot.number()) != slot.number() {
+        if *number != slot.number() {
+            *number = slot.number();
             *lag = Lag::default();
         }
         let age = lag.sample(queued, self.sessions.peek(slot)?, now)?;
@@ -145,7 +147,11 @@ impl Edge {
         Wait {
             is_to_edge: false,
             item,
-            reason: self.sessions.terms().map_or(Reason::Offline, |_| reason),
+            reason: if self.has_terms() {
+                reason
+            } else {
+                Reason::Offline
+            },
             count,
             age,
         }

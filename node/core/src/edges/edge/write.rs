@@ -193,7 +193,10 @@ impl Write {
     /// same stamp.
     pub(super) fn time(&self, eras: &[Era]) -> Stamp {
         match self.stamp {
-            WrittenAt::At(at) => at.time(eras.iter().filter(|it| it.node == self.id.0).collect()),
+            WrittenAt::At(at) => {
+                let (node, _) = self.id;
+                at.time(eras.iter().filter(|it| it.node == node).collect())
+            }
             WrittenAt::Measured(time) => time,
             WrittenAt::Estimated(own, offset) => Stamp::new(own.saturating_add_signed(offset)),
             WrittenAt::Oldest => Stamp::OLDEST,
@@ -213,11 +216,18 @@ impl Write {
         let uptime = |node, at: Moment| {
             Some(Saturating(i128::from(at.uptime)) - clock.uptimes().lead_of(context, node)?)
         };
+        if self.is_filler() {
+            return false;
+        }
+        let (own_node, own_number) = self.id;
+        let (other_node, other_number) = other.id;
+        if other_node == own_node {
+            return other_number < own_number;
+        }
+
         match (other.stamp, self.stamp) {
-            _ if self.is_filler() => false,
-            _ if other.id.0 == self.id.0 => other.id.1 < self.id.1,
             (WrittenAt::At(before), WrittenAt::At(own)) => {
-                match (uptime(other.id.0, before), uptime(self.id.0, own)) {
+                match (uptime(other_node, before), uptime(own_node, own)) {
                     (Some(before), Some(own)) => before <= own,
                     _ => before.at_edge <= own.at_edge,
                 }

@@ -83,7 +83,7 @@ struct Topic {
     /// The topic's newest write that was sent to the hub, with its stamp by the hub's clock.
     latest: Option<(Stamp, Write)>,
     /// The highest stamp among this topic's writes that the hub has accepted.
-    taken: Stamp,
+    accepted: Stamp,
     /// Whether the topic's pending writes include a new value, and not only old values that are
     /// resent in case the hub has lost them.
     is_written: bool,
@@ -106,7 +106,7 @@ impl Writes {
     pub(super) fn names_within<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = &'a Bytes> {
         self.topics
             .range::<[u8], _>((Included(prefix), Unbounded))
-            .map(|it| it.0)
+            .map(|(name, _)| name)
             .take_while(|it| it.starts_with(prefix))
     }
 
@@ -136,8 +136,12 @@ impl Writes {
     /// the hub does not permit, or has deferred until its missing data is back.
     pub(super) fn has_moved(&self, position: u64) -> bool {
         let open = self.sent.values().chain(&self.postponed);
-        let next = self.unsent.range(self.next..).take(1).map(|it| *it.0);
-        next.chain(open.map(|it| it.1.position))
+        let next = self
+            .unsent
+            .range(self.next..)
+            .take(1)
+            .map(|(position, _)| *position);
+        next.chain(open.map(|(_, write)| write.position))
             .all(|it| it > position)
     }
 
@@ -146,11 +150,11 @@ impl Writes {
     }
 
     pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
-        self.unsent.range(..self.next).map(|it| it.1)
+        self.unsent.range(..self.next).map(|(_, name)| name)
     }
 
     pub(super) fn sent(&self, id: OutboxId) -> Option<&Write> {
-        self.sent.get(&id).map(|it| &it.1)
+        self.sent.get(&id).map(|(_, write)| write)
     }
 
     /// Reads the new writes in the outbox. Returns the topics that had no pending write before.
@@ -221,16 +225,17 @@ impl Writes {
     fn compact(&mut self, name: &Bytes, is_online: bool, replaced: &mut Vec<OutboxId>) {
         let topic = self.topics.get_mut(name).expect("it has a write");
         let waits = !is_online || topic.is_held || self.unsent.len() >= LONG_BACKLOG;
-        if !waits || self.is_reordered || !(1..topic.unsent.len()).contains(&topic.keep) {
+        let has_surplus = topic.keep > 0 && topic.unsent.len() > topic.keep;
+        if !waits || self.is_reordered || !has_surplus {
             return;
         }
         let first = topic
             .unsent
             .iter()
             .enumerate()
-            .filter(|it| it.1.position <= self.committed)
+            .filter(|(_, write)| write.position <= self.committed)
             .nth_back(topic.keep - 1)
-            .map_or(0, |it| it.0);
+            .map_or(0, |(index, _)| index);
         for write in topic.unsent.drain(..first) {
             self.unsent.remove(&write.position);
             self.ids.remove(&write.id);
@@ -261,8 +266,9 @@ impl Writes {
             // Stop sending until this node knows the uptime of the node that made the write,
             // because the stamp is computed from that uptime. A merge of the outbox's copies can
             // bring a node's writes here before that node has announced its uptime.
-            let is_known = clock.uptimes().lead_of(context, id.0).is_some();
-            if !is_known && context.base.mesh().is_live(Instance(id.0)) {
+            let (writer, _) = id;
+            let is_known = clock.uptimes().lead_of(context, writer).is_some();
+            if !is_known && context.base.mesh().is_live(Instance(writer)) {
                 return;
             }
 
@@ -274,11 +280,9 @@ impl Writes {
                     time = time.min(latest.saturating_sub(1));
                 }
                 latest => {
-                    time = time.max(
-                        latest
-                            .as_ref()
-                            .map_or(Stamp::ZERO, |it| it.0.saturating_add(1)),
-                    );
+                    if let Some((latest, _)) = latest {
+                        time = time.max(latest.saturating_add(1));
+                    }
                     topic.latest = Some((time, write.clone()));
                 }
             }
@@ -303,17 +307,17 @@ impl Writes {
             self.ids.len() == self.len()
         });
         self.take_deferred();
-        self.postponed.sort_by_key(|it| it.0);
+        self.postponed.sort_by_key(|(time, _)| *time);
 
         let due = self.postponed.extract_if(.., |(time, write)| {
             let topic = &self.topics[&write.name];
-            topic.sent == 0 || *time < topic.taken
+            topic.sent == 0 || *time < topic.accepted
         });
         for (time, write) in Vec::from_iter(due) {
             let topic = self.topics.get_mut(&write.name).expect("it has a write");
             topic.postponed -= 1;
             let loss = (topic.keep > 1).then_some(OVERTAKEN);
-            if time < topic.taken {
+            if time < topic.accepted {
                 self.end(context, &write, loss)
             } else {
                 self.transmit(context, stream, time, write)
@@ -330,7 +334,7 @@ impl Writes {
         let mut turns = if is_deferring { room.min(PROBES) } else { room };
         for (time, write) in std::mem::take(&mut self.deferred) {
             let topic = &self.topics[&write.name];
-            if turns > 0 || topic.is_known || time < topic.taken {
+            if turns > 0 || topic.is_known || time < topic.accepted {
                 turns = turns.saturating_sub(1);
                 self.postponed.push((time, write));
             } else {
@@ -372,7 +376,7 @@ impl Writes {
         topic.sent -= 1;
         match answer {
             Ok(()) => {
-                topic.taken = topic.taken.max(time);
+                topic.accepted = topic.accepted.max(time);
                 self.end(context, &write, None);
             }
             Err((code, _)) if code == DEFERRED && topic.keep == 1 => {

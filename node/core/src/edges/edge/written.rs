@@ -74,7 +74,9 @@ impl Profile {
                 }
             }
 
-            kept.extend(is_needed.then(|| prefix.clone()));
+            if is_needed {
+                kept.push(prefix.clone());
+            }
         }
         if followed <= MAX_EXPIRING && self.count_expiring() < MAX_EXPIRING {
             return false;

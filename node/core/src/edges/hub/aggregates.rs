@@ -82,7 +82,11 @@ impl Aggregates {
     }
 
     fn note_short(&mut self, prefix: Bytes, now: Time) {
-        if let Some((_, until)) = self.all.iter_mut().find(|it| prefix.starts_with(it.0)) {
+        if let Some((_, until)) = self
+            .all
+            .iter_mut()
+            .find(|(aggregate, _)| prefix.starts_with(aggregate))
+        {
             *until = now + AGGREGATE_LIFETIME;
             return;
         }
@@ -108,13 +112,13 @@ impl Aggregates {
 fn count_within(names: &BTreeMap<Bytes, Time>, stem: &Bytes) -> usize {
     names
         .range(stem.clone()..)
-        .take_while(|it| it.0.starts_with(stem))
+        .take_while(|(name, _)| name.starts_with(stem))
         .count()
 }
 
 /// The beginnings of a name that end with a separator, such as `.` or `/`. The longest comes first.
 fn stems(name: &Bytes) -> impl Iterator<Item = Bytes> {
-    let is_separator = |byte: u8| byte == b' ' || byte.is_ascii_punctuation() && byte != b'$';
+    let is_separator = |byte: u8| byte == b' ' || (byte.is_ascii_punctuation() && byte != b'$');
     (0..name.len())
         .rev()
         .filter(move |at| is_separator(name[*at]))

@@ -81,14 +81,14 @@ impl Hub {
             let bytes = context.common.unwritten(*id).unwrap_or(0);
             (bytes, Buffer::Unwritten(*id), Some(*id), &connection.rule)
         }));
-        let mut total = all.clone().map(|it| it.0).sum::<usize>();
+        let mut total = all.clone().map(|(bytes, ..)| bytes).sum::<usize>();
         let mut excess = Vec::new();
         if total <= context.common.settings.budget {
             return excess;
         }
 
         let mut rules: BTreeMap<_, Usage<Connections>> = BTreeMap::new();
-        for (bytes, buffer, connection, rule) in all.filter(|it| it.0 > 0) {
+        for (bytes, buffer, connection, rule) in all.filter(|(bytes, ..)| *bytes > 0) {
             let rule = rules.entry(rule.as_ref().map(|it| &it.name)).or_default();
             let connection = rule.parts.entry(connection).or_default();
             connection.parts.push((bytes, buffer));

@@ -51,7 +51,7 @@ impl Connection {
             protocol: 1,
             custody: None,
             unknown_until: Time::ZERO,
-            departure: Departure::Untold,
+            departure: Departure::NotAsked,
             move_ends: Time::ZERO,
             heard_at: now,
             pings: Pings::default(),
@@ -106,7 +106,7 @@ impl Connection {
             Departure::Asked => now < self.move_ends,
             Departure::Moved => true,
             // A draining node publishes from no outbox.
-            Departure::Untold | Departure::Told | Departure::Stays => false,
+            Departure::NotAsked | Departure::Draining | Departure::Stays => false,
         }
     }
 
@@ -142,12 +142,16 @@ impl Hub {
             },
         );
         if connection.departure != Departure::Moved {
-            self.roster.note(context, client, connection, true);
+            self.roster.note_online(context, client, connection);
             self.custodies.confirm(connection, context.now);
         }
 
-        for id in (connection.sessions.iter()).take_while(|_| connection.protocol < 2) {
-            (self.sessions.get_mut(id).into_iter()).for_each(|it| it.note_heard(context.now));
+        if connection.protocol < 2 {
+            for id in &connection.sessions {
+                if let Some(session) = self.sessions.get_mut(id) {
+                    session.note_heard(context.now);
+                }
+            }
         }
         let steady = context.common.steady.millis(context.now);
         context.write(client, &Packet::Pong(sent, context.clock(), steady));

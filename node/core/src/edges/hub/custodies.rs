@@ -36,13 +36,13 @@ pub(super) struct Custodies {
 struct Entry {
     version: u64,
     custody: Custody,
-    named_until: Time,
+    reported_until: Time,
 }
 
 impl Hub {
     pub(crate) fn emptied_edges(&self, now: Time) -> Vec<String> {
-        let named = self.custodies.named(now);
-        named.into_iter().map(|it| it.0).collect()
+        let reported = self.custodies.reported(now);
+        reported.into_iter().map(|(name, _)| name).collect()
     }
 
     pub(crate) fn overflowed_edges(&self) -> Vec<String> {
@@ -52,8 +52,9 @@ impl Hub {
     pub(in crate::edges) fn accept_loss(&mut self, now: Time) -> Vec<String> {
         let names = [self.emptied_edges(now), self.overflowed_edges()].concat();
         self.custodies.overflowed.clear();
-        for key in self.custodies.named(now) {
-            self.custodies.change(key, |it| it.named_until = Time::ZERO);
+        for key in self.custodies.reported(now) {
+            self.custodies
+                .change(key, |it| it.reported_until = Time::ZERO);
         }
         names
     }
@@ -72,7 +73,7 @@ impl Custodies {
         for name in names.filter(|_| new.founder.is_some()) {
             self.change((name.clone(), edge.client.clone()), |known| {
                 if known.custody.is_open && known.custody.founder != new.founder {
-                    known.named_until = context.now + EDGE_LOSS_REPORTED_FOR;
+                    known.reported_until = context.now + EDGE_LOSS_REPORTED_FOR;
                     context.output(Output::EdgeEmptied(name.clone()));
                 }
                 known.custody = if *name == edge.name {
@@ -134,11 +135,13 @@ impl Custodies {
     pub(super) fn merge(&mut self, all: Vec<KnownCustody>, now: Time) {
         for new in all {
             let old = self.edges.entry(new.edge).or_default();
-            if (new.version, new.custody) > (old.version, old.custody) {
+            // Among equal versions, the custody decides, so that all nodes keep the same entry.
+            let is_newer = (new.version, new.custody) > (old.version, old.custody);
+            if is_newer {
                 self.revision += 1;
                 old.version = new.version;
                 old.custody = new.custody;
-                old.named_until = now + new.named_for.min(EDGE_LOSS_REPORTED_FOR);
+                old.reported_until = now + new.named_for.min(EDGE_LOSS_REPORTED_FOR);
             }
         }
     }
@@ -155,11 +158,11 @@ impl Custodies {
         // Stop reporting that an edge has lost its data if two running edges share its name. The
         // empty edge is then no restart of the one with the data, so nothing was lost.
         for key in self
-            .named(now)
+            .reported(now)
             .into_iter()
             .filter(|it| roster.is_shared(it))
         {
-            self.change(key, |it| it.named_until = Time::ZERO);
+            self.change(key, |it| it.reported_until = Time::ZERO);
         }
 
         // Send the changed entries to the hub's other nodes. A node drops the entries of unknown
@@ -169,14 +172,14 @@ impl Custodies {
             context.broadcast(&notice);
         }
         self.edges
-            .retain(|key, it| now < it.named_until || roster.has(key));
+            .retain(|key, it| now < it.reported_until || roster.has(key));
     }
 
-    fn named(&self, now: Time) -> Vec<Key> {
+    fn reported(&self, now: Time) -> Vec<Key> {
         self.edges
             .iter()
-            .filter(|it| now < it.1.named_until)
-            .map(|it| it.0.clone())
+            .filter(|(_, entry)| now < entry.reported_until)
+            .map(|(key, _)| key.clone())
             .collect()
     }
 
@@ -184,7 +187,8 @@ impl Custodies {
         let old = self.edges.get(&key).copied();
         let mut new = old.unwrap_or_default();
         change(&mut new);
-        if new != old.unwrap_or_default() && (old.is_some() || self.edges.len() < 2 * MAX_EDGES) {
+        let has_room = old.is_some() || self.edges.len() < 2 * MAX_EDGES;
+        if new != old.unwrap_or_default() && has_room {
             new.version = new.version.saturating_add(1);
             self.revision += 1;
             self.changed.insert(key.clone());
@@ -199,7 +203,7 @@ impl Custodies {
                 edge: key.clone(),
                 version: known.version,
                 custody: known.custody,
-                named_for: known.named_until.saturating_sub(now),
+                named_for: known.reported_until.saturating_sub(now),
             })
             .collect();
         (!all.is_empty()).then_some(Notice::Custodies(all))

@@ -65,7 +65,7 @@ impl Hub {
         for (id, session) in self
             .sessions
             .iter_mut()
-            .filter(|it| it.1.carries_messages())
+            .filter(|(_, session)| session.carries_messages())
         {
             let own = session.connection().and_then(|it| by_connection.get(&it));
             if session.set_demand(own.cloned()) {
@@ -157,9 +157,13 @@ impl<'a> Demand<'a> {
         let mut prefixes = BTreeMap::new();
         let mut groups = BTreeSet::<(&[u8], &[u8])>::new();
         for (name, is_single) in router.all_subscriptions() {
-            groups.extend(groups::parts(name).map(|it| (it.1, name)));
-            let (prefix, is_single) =
-                groups::parts(name).map_or((name, is_single), |it| (it.1, false));
+            let (prefix, is_single) = match groups::parts(name) {
+                Some((_, prefix)) => {
+                    groups.insert((prefix, name));
+                    (prefix, false)
+                }
+                None => (name, is_single),
+            };
             if !is_reserved(prefix) && !rules.keeps_all(prefix) {
                 prefixes
                     .entry(Bytes::copy_from_slice(prefix))
@@ -173,7 +177,7 @@ impl<'a> Demand<'a> {
         }
         let marks = groups
             .iter()
-            .filter_map(|it| Some((it.1, router.groups().mark_of(it.1)?.into())));
+            .filter_map(|&(_, name)| Some((name, router.groups().mark_of(name)?.into())));
         Self {
             router,
             marks: marks.collect(),
@@ -198,7 +202,7 @@ impl<'a> Demand<'a> {
         let within = wanted.iter().flat_map(|prefix| {
             self.groups
                 .range((&prefix[..], &b""[..])..)
-                .take_while(move |it| it.0.starts_with(prefix))
+                .take_while(move |(of_group, _)| of_group.starts_with(prefix))
         });
         let around = wanted
             .iter()
@@ -206,7 +210,7 @@ impl<'a> Demand<'a> {
             .flat_map(|prefix| {
                 self.groups
                     .range((prefix, &b""[..])..)
-                    .take_while(move |it| it.0 == prefix)
+                    .take_while(move |(of_group, _)| *of_group == prefix)
             });
         let mut all: BTreeSet<_> = within
             .chain(around)
@@ -270,27 +274,30 @@ impl<'a> Demand<'a> {
 
         let allowed = allowed(rule, Right::Publish);
         let mut found = Vec::new();
-        for right in allowed.iter() {
+        for permitted in allowed.iter() {
             found.extend(
-                (0..right.len()).filter_map(|end| self.prefixes.get_key_value(&right[..end])),
+                (0..permitted.len())
+                    .filter_map(|end| self.prefixes.get_key_value(&permitted[..end])),
             );
             found.extend(
                 self.prefixes
-                    .range(right.clone()..)
-                    .take_while(|it| it.0.starts_with(right)),
+                    .range(permitted.clone()..)
+                    .take_while(|(prefix, _)| prefix.starts_with(permitted)),
             );
         }
 
         self.work += found.len();
         let is_shared = found.len() > MAX_PREFIXES;
         found.retain(|(prefix, is_single)| {
-            is_shared || !**is_single || !self.router.subscribes(client, prefix)
+            let is_only_own = || **is_single && self.router.subscribes(client, prefix);
+            is_shared || !is_only_own()
         });
 
-        let wanted = Prefixes::from_iter(found.into_iter().map(|it| it.0.clone()));
+        let wanted = Prefixes::from_iter(found.into_iter().map(|(prefix, _)| prefix.clone()));
         let wanted = Rc::new(wanted.limited(MAX_PREFIXES).and(&allowed));
-        self.shortened
-            .extend(is_shared.then(|| (name, Rc::clone(&wanted))));
+        if is_shared {
+            self.shortened.insert(name, Rc::clone(&wanted));
+        }
         wanted
     }
 }

@@ -90,9 +90,10 @@ impl Following {
 
     pub(super) fn note_write(&mut self, name: &[u8]) -> Result<(), Broken> {
         self.topics.add(name);
-        (self.topics.len() <= MAX_TOPICS)
-            .then_some(())
-            .ok_or(Broken)
+        if self.topics.len() > MAX_TOPICS {
+            return Err(Broken);
+        }
+        Ok(())
     }
 
     /// Takes the next frame for the edge from either subscriber: an answer, or up to about `bytes`

@@ -71,7 +71,7 @@ impl Handover {
         has_changed |= topics.advance(context, stream, wanted, filter)?;
 
         let router = &mut context.base.patterns.router;
-        if topics.take_passed().is_some() || stream.is_moving() && !router.gates().is_counting() {
+        if topics.take_passed().is_some() || (stream.is_moving() && !router.gates().is_counting()) {
             return Err(Broken);
         }
 

@@ -39,15 +39,17 @@ pub(super) struct Known {
     salt: Salt,
     values: BTreeMap<Key, (Digest, State)>,
     survey: Option<Survey>,
-    /// When the hub last read values to compare them, and how many bytes it has read at that same
-    /// instant. This limits the work that is done without yielding.
-    turn: (Time, usize),
+    /// When the hub last read values to compare them.
+    turn_at: Time,
+    /// How many bytes it has read at that same instant. This limits the work that is done without
+    /// yielding.
+    turn_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Unseen,
-    LeftOut,
+    Skipped,
     Sent,
 }
 
@@ -57,7 +59,7 @@ struct Survey {
     sums: Vec<Digest>,
     /// The hub stops reading its values for the checksums when it has found more than this many. It
     /// then has so many more values than the edge that hardly any checksum would match.
-    most: usize,
+    max_values: usize,
 }
 
 impl Known {
@@ -79,14 +81,17 @@ impl Known {
     }
 
     pub(super) fn has_turn(&self, now: Time) -> bool {
-        self.turn.0 != now || self.turn.1 < TURN_BYTES
+        self.turn_at != now || self.turn_bytes < TURN_BYTES
     }
 
     /// Finds the messages in `chunk`, and counts that work against the current turn.
     pub(super) fn read(&mut self, chunk: &[u8], now: Time) -> Result<Vec<Span>, Broken> {
         let all = spans(chunk, WIDEST)?;
-        let before = if self.turn.0 == now { self.turn.1 } else { 0 };
-        self.turn = (now, before + chunk.len() + MESSAGE_BYTES * all.len());
+        if self.turn_at != now {
+            self.turn_at = now;
+            self.turn_bytes = 0;
+        }
+        self.turn_bytes += chunk.len() + MESSAGE_BYTES * all.len();
         Ok(all)
     }
 
@@ -107,7 +112,7 @@ impl Known {
                 let survey = self.survey.insert(Survey {
                     subscriber: Subscriber::open(context, owner),
                     sums,
-                    most: 2 * MAX_VALUES.min(count as usize),
+                    max_values: 2 * MAX_VALUES.min(count as usize),
                 });
                 survey.subscriber.change(context, &prefixes, Vec::new())
             }
@@ -136,7 +141,7 @@ impl Known {
             && let Some(survey) = &mut self.survey
             && let Some(frame) = survey.subscriber.take(context, PIECE_BYTES)
         {
-            let most = survey.most;
+            let max_values = survey.max_values;
             if let Frame::Messages(chunk) = &frame {
                 for span in self.read(chunk, context.now)? {
                     let key = self.salt.hash(name_of(&span, chunk));
@@ -148,7 +153,7 @@ impl Known {
                     }
                 }
             }
-            if self.values.len() > most || matches!(frame, Frame::Subscribed(_)) {
+            if self.values.len() > max_values || matches!(frame, Frame::Subscribed(_)) {
                 self.answer(context, stream);
             }
         }
@@ -158,10 +163,13 @@ impl Known {
     fn answer(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
         let survey = self.survey.take().expect("it has ended");
         context.close(survey.subscriber.client());
-        let theirs = &survey.sums;
+        let at_edge = &survey.sums;
         let buckets = survey.sums.len();
-        let ours = sums(self.values.iter().map(|(key, it)| (*key, it.0)), buckets);
-        let is_equal = |bucket: usize| ours[bucket] == theirs[bucket];
+        let at_hub = sums(
+            self.values.iter().map(|(key, (digest, _))| (*key, *digest)),
+            buckets,
+        );
+        let is_equal = |bucket: usize| at_hub[bucket] == at_edge[bucket];
         self.values
             .retain(|key, _| is_equal(bucket_of(*key, buckets)));
         let differing = (0..buckets)
@@ -192,7 +200,7 @@ impl Known {
                     let is_known = |it: &Span| self.salt.hash(&chunk[it.range()]) == *digest;
                     let known = run.iter().rposition(is_known);
                     if known == Some(run.len() - 1) {
-                        *state = State::LeftOut;
+                        *state = State::Skipped;
                         continue;
                     }
                     // Send the topic's history from the last message that the edge already has. The
@@ -200,7 +208,7 @@ impl Known {
                     *state = State::Sent;
                     first = known.unwrap_or(0);
                 }
-                Some((_, State::LeftOut)) => {
+                Some((_, State::Skipped)) => {
                     self.values.remove(&key);
                     // The topic's earlier value was skipped because the edge has it. Say so before
                     // the new messages. This may overtake other topics in `chunk`, which is
@@ -222,8 +230,12 @@ impl Known {
     pub(super) fn finish(&mut self, stream: &mut Stream) {
         let changed = std::mem::take(&mut self.values)
             .into_iter()
-            .filter(|(_, it)| it.1 != State::LeftOut);
-        for part in changed.map(|it| it.0).collect::<Vec<_>>().chunks(MAX_ITEMS) {
+            .filter(|(_, (_, state))| *state != State::Skipped);
+        for part in changed
+            .map(|(key, _)| key)
+            .collect::<Vec<_>>()
+            .chunks(MAX_ITEMS)
+        {
             stream.send(&Frame::Compare(Compare::Changed(part.to_vec())));
         }
     }

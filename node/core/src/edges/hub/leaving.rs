@@ -16,11 +16,11 @@ use crate::wire::edges::Packet;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Departure {
     #[default]
-    Untold,
+    NotAsked,
     /// This node has too many edges. It goes on serving the edge if that finds no other node.
     Asked,
-    /// This node drains.
-    Told,
+    /// This node drains, and has told the edge so.
+    Draining,
     /// The edge has connected to another node of the hub. From now on, that node tells the mesh
     /// whether the edge is online.
     Moved,
@@ -40,18 +40,21 @@ pub(super) struct Moves {
 
 impl Hub {
     /// Tells each edge once that this node drains, if the hub has another node.
-    pub(super) fn tell_leaving(&mut self, context: &mut Context<'_>) {
+    pub(super) fn announce_drain(&mut self, context: &mut Context<'_>) {
         if !context.common.is_leaving || context.base.mesh().live().is_empty() {
             return;
         }
         let is_due = |connection: &Connection| {
             connection.protocol >= 2
-                && matches!(connection.departure, Departure::Untold | Departure::Asked)
+                && matches!(connection.departure, Departure::NotAsked | Departure::Asked)
         };
-        let due = self.connections.iter().filter(|it| is_due(it.1));
-        for client in due.map(|it| *it.0).collect::<Vec<_>>() {
+        let due = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| is_due(connection));
+        for client in due.map(|(client, _)| *client).collect::<Vec<_>>() {
             let since = *self.moves.draining_since.get_or_insert(context.now);
-            self.begin_move(context, client, Departure::Told, since);
+            self.begin_move(context, client, Departure::Draining, since);
         }
     }
 
@@ -71,10 +74,11 @@ impl Hub {
         let round_trip = self.round_trip_of(&self.connections[&client]);
         let end = since + EDGE_MOVE_TIMEOUT + round_trip * EDGE_MOVE_ROUND_TRIPS;
         let connection = self.connections.get_mut(&client).expect("it was found");
-        connection.move_ends = self.patience_ends.map_or(end, |it| it.min(end));
-        if std::mem::replace(&mut connection.departure, departure) == Departure::Untold {
+        connection.move_ends = self.drain_deadline.map_or(end, |it| it.min(end));
+        if connection.departure == Departure::NotAsked {
             context.write(client, &Packet::Leaving);
         }
+        connection.departure = departure;
 
         context.base.patterns.router.gates_mut().begin_counting();
         self.moves.until = self.moves.until.max(connection.move_ends);
@@ -83,13 +87,16 @@ impl Hub {
 
     /// Sets the time after which the coming drain waits for no edge, however slow its line is.
     pub(in crate::edges) fn limit_moves(&mut self, until: Time) {
-        self.patience_ends = Some(until);
+        self.drain_deadline = Some(until);
     }
 
     pub(super) fn check_moves(&mut self, now: Time) {
         if self.moves.check_at.is_some_and(|at| at <= now) {
-            let moving = self.sessions.iter().filter(|it| it.1.is_moving());
-            self.due.extend(moving.map(|it| *it.0));
+            let moving = self
+                .sessions
+                .iter()
+                .filter(|(_, session)| session.is_moving());
+            self.due.extend(moving.map(|(id, _)| *id));
             // Check the moving uplink sessions again soon, but only while this node still waits for
             // the edges to move. After that deadline, the regular tick is enough.
             self.moves.check_at = (now < self.moves.until).then(|| now + EDGE_MOVE_CHECK_EVERY);
@@ -131,7 +138,7 @@ impl Hub {
                     let mut sessions = self.sessions_of(connection);
                     is_any_moving |= sessions.any(|it| it.subscriber().is_some());
                 }
-                Departure::Untold | Departure::Told | Departure::Stays => {}
+                Departure::NotAsked | Departure::Draining | Departure::Stays => {}
             }
         }
 

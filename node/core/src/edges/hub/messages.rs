@@ -85,10 +85,11 @@ enum Outcome {
 
 impl Messages {
     pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
+        let (node, _) = owner.session;
         Self {
             publisher: context.open(ClientKind::Dealer, owner),
             rule: owner.rule.iter().map(|it| &*it.name).collect(),
-            node: owner.session.0,
+            node,
             demand: None,
             is_demand_new: false,
             receivers: None,
@@ -165,7 +166,7 @@ impl Messages {
                 stream.send(&Frame::Pushed(ids.into()));
             }
             if !is_reviewed || !self.return_unreceived(context, stream)? {
-                return (!self.has_failed).then_some(()).ok_or(Broken);
+                return if self.has_failed { Err(Broken) } else { Ok(()) };
             }
         }
     }
@@ -190,7 +191,9 @@ impl Messages {
                     let waited = published.waited();
                     self.receivers = Some(Receivers::new(self.node, added, waited, context.now));
                 }
-                (Frame::Publish(id, previous, message), Some(_)) if previous < id.1 => {
+                (Frame::Publish(id @ (_, number), previous, message), Some(_))
+                    if previous < number =>
+                {
                     let [span] = spans(&message, context.common.settings.limits)?[..] else {
                         return Err(Broken);
                     };
@@ -214,13 +217,15 @@ impl Messages {
         context.read(self.publisher, |message| match answer_in(message) {
             (id, Ok(_)) => {
                 let is_received = message.get(2).is_some_and(|count| count != "0");
-                answers.extend(postcard::from_bytes::<OutboxId>(&id).map(|it| (it, is_received)));
+                if let Ok(id) = postcard::from_bytes::<OutboxId>(&id) {
+                    answers.insert(id, is_received);
+                }
             }
             _ => self.has_failed = true,
         });
-        for it in &mut self.unanswered {
-            it.outcome = match answers.remove(&it.message.id) {
-                Some(false) if !it.is_value => Some(Outcome::ReachedNobody),
+        for entry in &mut self.unanswered {
+            entry.outcome = match answers.remove(&entry.message.id) {
+                Some(false) if !entry.is_value => Some(Outcome::ReachedNobody),
                 Some(_) => Some(Outcome::Published),
                 None if answers.is_empty() => break,
                 None => continue,
@@ -261,8 +266,9 @@ impl Messages {
         if next.outcome != Some(Outcome::ReachedNobody) {
             return Ok(false);
         }
-        let is_unsure = self.has_failed || self.demand.is_none() || context.common.is_leaving;
-        if is_unsure || receivers.awaits(&next.message.topic) {
+        let may_have_receiver =
+            self.has_failed || self.demand.is_none() || context.common.is_leaving;
+        if may_have_receiver || receivers.awaits(&next.message.topic) {
             return Err(Broken);
         }
         refuse(stream, &next.message, NO_RECEIVER.into());
@@ -289,9 +295,9 @@ impl Messages {
         }
 
         if stream.has_room()
-            && let Some(news) = receivers.take_news()
+            && let Some(change) = receivers.take_change()
         {
-            if let Frame::Subscribe { added, .. } = &news
+            if let Frame::Subscribe { added, .. } = &change
                 && added.iter().any(|it| groups::parts(it).is_some())
                 && stream.speaks(3)
             {
@@ -300,7 +306,7 @@ impl Messages {
                 // them.
                 stream.send(&Frame::Clock(context.clock()));
             }
-            stream.send(&news);
+            stream.send(&change);
         }
     }
 

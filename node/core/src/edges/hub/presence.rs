@@ -27,7 +27,7 @@ pub(super) struct Presence {
     count: usize,
     /// The updates on this node's uplinks (still open, or closed) that have yet to be sent to the
     /// hub's other nodes.
-    news: BTreeMap<(Key, UplinkId), Contact>,
+    unsent: BTreeMap<(Key, UplinkId), Contact>,
 }
 
 #[derive(Debug)]
@@ -40,14 +40,22 @@ struct Open {
     is_live: bool,
 }
 
+impl Open {
+    /// The hub's node that has this uplink.
+    fn node(&self) -> Instance {
+        let (node, _) = self.contact.uplink;
+        Instance(node)
+    }
+}
+
 impl Presence {
     /// Records that an uplink of this node is still open or has closed, and queues that update for
     /// the hub's other nodes.
     pub(super) fn note(&mut self, mut contact: Contact, now: Time) {
         let key = (contact.name.clone(), contact.client.clone());
         contact.namesake = self.other_than(&key, contact.edge).and_then(|it| it.edge);
-        if self.news.len() < MAX_CONTACTS {
-            self.news.insert((key, contact.uplink), contact.clone());
+        if self.unsent.len() < MAX_CONTACTS {
+            self.unsent.insert((key, contact.uplink), contact.clone());
         }
         self.merge(contact, now);
     }
@@ -55,7 +63,9 @@ impl Presence {
     pub(super) fn merge(&mut self, contact: Contact, now: Time) {
         let key = (contact.name.clone(), contact.client.clone());
         let uplinks = self.names.entry(key.clone()).or_default();
-        self.count -= usize::from(uplinks.remove(&contact.uplink).is_some());
+        if uplinks.remove(&contact.uplink).is_some() {
+            self.count -= 1;
+        }
 
         if !contact.lasts.is_zero() && self.count < MAX_CONTACTS {
             let until = now.saturating_add(contact.lasts);
@@ -88,7 +98,7 @@ impl Presence {
             !uplinks.is_empty()
         });
         self.count = self.names.values().map(BTreeMap::len).sum();
-        std::mem::take(&mut self.news).into_values().collect()
+        std::mem::take(&mut self.unsent).into_values().collect()
     }
 
     /// Describes this node's open uplinks, for another node of the hub that may have missed the
@@ -97,7 +107,7 @@ impl Presence {
         self.names
             .values()
             .flat_map(BTreeMap::values)
-            .filter(|it| it.contact.uplink.0 == base.mesh().me().0)
+            .filter(|it| it.node() == base.mesh().me())
             .map(|it| it.contact.clone())
             .collect()
     }
@@ -107,7 +117,7 @@ impl Presence {
         let mut counts = BTreeMap::new();
         let all = self.names.values().flat_map(BTreeMap::values);
         for open in all.filter(|it| it.is_live && !it.contact.is_alias) {
-            *counts.entry(Instance(open.contact.uplink.0)).or_default() += 1;
+            *counts.entry(open.node()).or_default() += 1;
         }
         counts
     }
@@ -121,11 +131,13 @@ impl Presence {
     /// that: a restarted edge gets a new id while its old uplink can still seem open. So each
     /// uplink must also have shown a sign of life after its hub node learned of the other uplink.
     pub(super) fn is_shared(&self, key: &Key) -> bool {
-        let first = self.other_than(key, None);
-        let second = first.and_then(|it| self.other_than(key, it.edge));
-        first
-            .zip(second)
-            .is_some_and(|(one, other)| one.namesake == other.edge && other.namesake == one.edge)
+        let Some(first) = self.other_than(key, None) else {
+            return false;
+        };
+        let Some(second) = self.other_than(key, first.edge) else {
+            return false;
+        };
+        first.namesake == second.edge && second.namesake == first.edge
     }
 
     /// The first open uplink under the edge name `key` whose edge id is known and differs from

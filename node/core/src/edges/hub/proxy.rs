@@ -109,10 +109,8 @@ impl Proxy {
                     self.is_retiring = false;
                     stream.send(&Frame::Idle);
                 }
-                if stream.is_moving()
-                    && stream.has_empty_lanes()
-                    && !std::mem::replace(&mut self.has_listed_tasks, true)
-                {
+                if stream.is_moving() && stream.has_empty_lanes() && !self.has_listed_tasks {
+                    self.has_listed_tasks = true;
                     stream.send(&holding(context.base, client));
                 }
                 break;
@@ -147,9 +145,11 @@ impl Proxy {
         };
         let find = |it: Span| Some((queues.queue_of(client, it.topic(tasks))?, it.range()));
         let all = spans(tasks, WIDEST).ok()?.into_iter().map(find);
-        for run in all.collect::<Option<Vec<_>>>()?.chunk_by(|a, b| a.0 == b.0) {
-            let run_bytes = tasks.slice(run[0].1.start..run[run.len() - 1].1.end);
-            stream.send_in(run[0].0, &Frame::Tasks(run_bytes));
+        let all = all.collect::<Option<Vec<_>>>()?;
+        for run in all.chunk_by(|(one, _), (other, _)| one == other) {
+            let (queue, first) = &run[0];
+            let (_, last) = &run[run.len() - 1];
+            stream.send_in(queue, &Frame::Tasks(tasks.slice(first.start..last.end)));
         }
         Some(())
     }

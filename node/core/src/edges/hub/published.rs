@@ -63,11 +63,11 @@ impl Published {
     }
 
     pub(super) fn merge(&mut self, entries: Vec<Entry>, now: Time) {
-        for it in entries {
-            let after = it.after;
-            let last = it.last;
-            let until = now + it.left.min(EDGE_REMEMBERED_FOR);
-            self.add((it.rule, it.origin), Range { after, last, until });
+        for entry in entries {
+            let after = entry.after;
+            let last = entry.last;
+            let until = now + entry.left.min(EDGE_REMEMBERED_FOR);
+            self.add((entry.rule, entry.origin), Range { after, last, until });
         }
     }
 
@@ -84,7 +84,7 @@ impl Published {
         }
         if self.all.len() > MAX_ORIGINS {
             let mut ends: Vec<_> = self.all.values().map(|it| it.until).collect();
-            let median = *ends.select_nth_unstable(MAX_ORIGINS / 2).1;
+            let (_, &mut median, _) = ends.select_nth_unstable(MAX_ORIGINS / 2);
             self.all.retain(|_, it| it.until > median);
         }
     }

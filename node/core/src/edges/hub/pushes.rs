@@ -68,8 +68,9 @@ impl Pushes {
                 .as_ref()
                 .is_none_or(|it| it.allows(Right::Push, &queue));
             let is_sound = |task: &OutboxTask| {
-                task.previous < task.id.1
-                    && task.id.1 < u64::MAX / 2
+                let (_, number) = task.id;
+                task.previous < number
+                    && number < u64::MAX / 2
                     && fits(&task.body, context.common.settings.limits)
             };
             if !is_allowed || wrong_queue_name(&queue).is_some() || !tasks.iter().all(is_sound) {

@@ -61,8 +61,8 @@ pub(super) struct Receivers {
     /// message waits for one, and shrinks towards zero at other times.
     held: Time,
     /// The prefixes, groups and subscribers of the hub that the edge has been told of.
-    told: BTreeSet<Bytes>,
-    is_told: bool,
+    announced: BTreeSet<Bytes>,
+    is_announced: bool,
 }
 
 #[derive(Debug)]
@@ -77,12 +77,12 @@ struct Absence {
 }
 
 impl Receivers {
-    /// Starts with `told`: the hub's prefixes, groups and subscribers as the edge remembers them.
+    /// Starts with the hub's prefixes, groups and subscribers as the edge remembers them.
     /// All count as absent until `set_demand` shows which ones the hub has now.
-    pub(super) fn new(node: u64, told: Vec<Bytes>, earlier: &Waited, now: Time) -> Self {
+    pub(super) fn new(node: u64, announced: Vec<Bytes>, earlier: &Waited, now: Time) -> Self {
         // An aggregate stands for no receiver that could return.
-        let aggregates = aggregates_in(&told);
-        let awaited = told.iter().filter(|it| !aggregates.contains(&it[..]));
+        let aggregates = aggregates_in(&announced);
+        let awaited = announced.iter().filter(|it| !aggregates.contains(&it[..]));
         let absent = awaited.map(|name| {
             let key = message_key(&node.to_le_bytes(), name);
             let waited = earlier.0.get(&key).copied().unwrap_or_default();
@@ -100,7 +100,7 @@ impl Receivers {
             opened_at: now,
             counted_until: now,
             absent: absent.collect(),
-            told: told.into_iter().collect(),
+            announced: announced.into_iter().collect(),
             ..Self::default()
         }
     }
@@ -117,15 +117,19 @@ impl Receivers {
         self.present = demand.iter().map(dated).collect();
 
         for (name, since) in &before {
-            if groups::parts(name).is_some() && self.told.contains(name) {
+            if groups::parts(name).is_some() && self.announced.contains(name) {
                 self.gone.push(name.clone());
             } else if subscribers::would_list(demand, name)
                 && self.absent.len() < 2 * MAX_SUBSCRIBERS
             {
                 let key = message_key(&self.node.to_le_bytes(), name);
                 let waited = Time::ZERO;
-                let max_hold =
-                    MAX_OUTBOX_HOLD * (1 + u32::from(*since + SUBSCRIBER_STEADY_AFTER <= now));
+                let was_steady = *since + SUBSCRIBER_STEADY_AFTER <= now;
+                let max_hold = if was_steady {
+                    2 * MAX_OUTBOX_HOLD
+                } else {
+                    MAX_OUTBOX_HOLD
+                };
                 self.absent.insert(
                     name.clone(),
                     Absence {
@@ -140,14 +144,14 @@ impl Receivers {
         self.wanted = prefixes_in(demand);
         self.once_wanted = self.once_wanted.or(&self.wanted).limited(MAX_PREFIXES);
         self.absent.retain(|name, absence| {
-            let is_back = demand.contains(name) || !is_reserved(name) && self.wanted.covers(name);
+            let is_back = demand.contains(name) || (!is_reserved(name) && self.wanted.covers(name));
             if is_back {
                 earlier.0.remove(&absence.key);
             }
             !is_back
         });
         self.gone.retain(|it| !demand.contains(it));
-        self.is_told = false;
+        self.is_announced = false;
     }
 
     /// Adds the elapsed time to the wait for each absent group or subscriber, and stops waiting for
@@ -176,24 +180,24 @@ impl Receivers {
         }
 
         let may_end = self.opened_at + MIN_RECEIVER_WAIT <= now;
-        let mut over = Vec::new();
+        let mut overdue = Vec::new();
         for (name, absence) in &mut self.absent {
             absence.waited += step;
-            let patience = if is_split && subscribers::prefix_in(name).is_none() {
+            let timeout = if is_split && subscribers::prefix_in(name).is_none() {
                 SPLIT_RECEIVER_TIMEOUT
             } else {
                 ABSENCE
             };
-            if may_end && absence.waited >= patience + MIN_WAIT_STEP {
+            if may_end && absence.waited >= timeout + MIN_WAIT_STEP {
                 earlier.0.remove(&absence.key);
-                over.push(name.clone());
+                overdue.push(name.clone());
             } else {
                 earlier.0.insert(absence.key, absence.waited);
             }
         }
 
-        if !over.is_empty() {
-            self.give_up(over);
+        if !overdue.is_empty() {
+            self.give_up(overdue);
         }
     }
 
@@ -206,19 +210,21 @@ impl Receivers {
                 self.gone.push(name);
             }
         }
-        self.is_told = false;
+        self.is_announced = false;
     }
 
     /// The changes of the hub's wanted prefixes, groups and subscribers that the edge has yet to
     /// learn.
-    pub(super) fn take_news(&mut self) -> Option<Frame> {
-        if std::mem::replace(&mut self.is_told, true) {
+    pub(super) fn take_change(&mut self) -> Option<Frame> {
+        if self.is_announced {
             return None;
         }
+        self.is_announced = true;
         // Let the edge go on storing messages for absent subscribers, but only within the prefixes
         // that it was already asked for. A subscriber's prefix can be wider than what the edge may
         // publish.
-        let awaited = Prefixes::from_iter(self.absent_subscribers()).and(&prefixes_in(&self.told));
+        let awaited =
+            Prefixes::from_iter(self.absent_subscribers()).and(&prefixes_in(&self.announced));
         let new: BTreeSet<_> = self
             .present
             .keys()
@@ -227,10 +233,13 @@ impl Receivers {
             .take(MAX_ITEMS)
             .cloned()
             .collect();
-        let added: Vec<_> = new.difference(&self.told).cloned().collect();
-        let removed: Vec<_> = self.told.difference(&new).cloned().collect();
-        self.told = new;
-        (!added.is_empty() || !removed.is_empty()).then_some(Frame::Subscribe { added, removed })
+        let added: Vec<_> = new.difference(&self.announced).cloned().collect();
+        let removed: Vec<_> = self.announced.difference(&new).cloned().collect();
+        self.announced = new;
+        if added.is_empty() && removed.is_empty() {
+            return None;
+        }
+        Some(Frame::Subscribe { added, removed })
     }
 
     /// Whether an edge's message with this topic must not be published yet, because one of the
@@ -257,8 +266,8 @@ impl Receivers {
     fn awaits_subscriber(&self, topic: &[u8]) -> bool {
         self.absent
             .iter()
-            .filter(|it| self.held < it.1.max_hold)
-            .filter_map(|it| subscribers::prefix_in(it.0))
+            .filter(|(_, absence)| self.held < absence.max_hold)
+            .filter_map(|(name, _)| subscribers::prefix_in(name))
             .any(|it| topic.starts_with(&it))
     }
 

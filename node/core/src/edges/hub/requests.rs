@@ -9,7 +9,7 @@ use crate::clients::ClientKind;
 use crate::command::MAX_NAME_BYTES;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, fits};
-use crate::edges::requests::{Asked, EXPIRED, Request};
+use crate::edges::requests::{EXPIRED, Outstanding, Request};
 use crate::edges::stream::Stream;
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::{Failure, Frame};
@@ -29,7 +29,7 @@ pub(super) struct Requests {
     workers: BTreeMap<Bytes, (ClientId, u32)>,
     /// The hub's unanswered requests to the edge's services, each with the internal client that has
     /// accepted it as a worker.
-    given: Asked<ClientId>,
+    outstanding: Outstanding<ClientId>,
     /// Whether the uplink session was just resumed on a new connection, and has yet to be checked
     /// for expired requests.
     is_resumed: bool,
@@ -42,26 +42,29 @@ impl Requests {
         Self {
             requester: context.open(ClientKind::Dealer, owner),
             workers: BTreeMap::new(),
-            given: Asked::default(),
+            outstanding: Outstanding::default(),
             is_resumed: false,
             is_retired: false,
         }
     }
 
     pub(super) fn clients(&self) -> impl Iterator<Item = ClientId> {
-        self.workers.values().map(|it| it.0).chain([self.requester])
+        self.workers
+            .values()
+            .map(|(worker, _)| *worker)
+            .chain([self.requester])
     }
 
     pub(super) fn memory(&self) -> usize {
-        self.given.memory()
+        self.outstanding.memory()
     }
 
     pub(super) fn waiting(&self, now: Time) -> (u64, Option<Time>) {
-        self.given.waiting(now)
+        self.outstanding.waiting(now)
     }
 
     pub(super) fn note_heard(&mut self, now: Time) {
-        self.given.note_heard(now);
+        self.outstanding.note_heard(now);
     }
 
     /// Gives the edge's workers no more requests. Returns whether that is a change.
@@ -78,8 +81,8 @@ impl Requests {
     /// carries no deadlines.
     fn is_stale(&self, context: &Context<'_>, stream: &Stream) -> bool {
         let is_serving = context.base.services().asks(self.requester);
-        self.given.would_resend_expired(stream, context.now)
-            || !is_serving && self.given.may_get_expired(stream, context.now)
+        self.outstanding.would_resend_expired(stream, context.now)
+            || (!is_serving && self.outstanding.may_get_expired(stream, context.now))
     }
 
     pub(super) fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
@@ -107,10 +110,10 @@ impl Requests {
         // Read the edge's frames until it has too many open requests at the hub. Ignore that limit
         // while the hub awaits replies from the edge, because they arrive in the same byte stream.
         while stream.has_frame()
-            && (!self.given.is_empty() || context.base.may_read(self.requester))
+            && (!self.outstanding.is_empty() || context.base.may_read(self.requester))
             && let Some(frame) = stream.take()?
         {
-            let (frame, deadline) = self.given.receive(frame, context.now);
+            let (frame, deadline) = self.outstanding.receive(frame, context.now);
             match frame {
                 Frame::Request { id, service, body }
                     if id.len() <= MAX_NAME_BYTES && fits(&body, limits) =>
@@ -145,7 +148,7 @@ impl Requests {
     }
 
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
-        for (id, worker) in self.given.send(context, Some(stream)) {
+        for (id, worker) in self.outstanding.send(context, Some(stream)) {
             let services = &mut context.base.patterns.services;
             services.handle_lost_at_edge(worker, &id, EXPIRED.into(), context.now);
         }
@@ -156,32 +159,34 @@ impl Requests {
     fn read_workers(&mut self, context: &mut Context<'_>) {
         self.workers.retain(|service, (worker, credit)| {
             let mut requests = Vec::new();
-            if !self.given.has_waiting(service) {
+            if !self.outstanding.has_waiting(service) {
                 context.read(*worker, |message| {
-                    requests.extend((message.first() != b"$zmesh.error").then(|| Request {
-                        id: Bytes::copy_from_slice(message.first()),
-                        service: service.clone(),
-                        body: message.from(1),
-                    }));
+                    if message.first() != b"$zmesh.error" {
+                        requests.push(Request {
+                            id: Bytes::copy_from_slice(message.first()),
+                            service: service.clone(),
+                            body: message.from(1),
+                        });
+                    }
                 });
             }
 
             for request in requests {
                 let until = context.base.services().deadline_at(*worker, &request.id);
-                self.given.add(request, *worker, until, context.now);
+                self.outstanding.add(request, *worker, until, context.now);
             }
 
-            let stays = *credit > 0 || context.base.services().in_flight_of(*worker) > 0;
-            if !stays {
-                self.given.take_sent(|it| it == worker);
+            let is_needed = *credit > 0 || context.base.services().in_flight_of(*worker) > 0;
+            if !is_needed {
+                self.outstanding.take_sent(|it| it == worker);
                 context.close(*worker);
             }
-            stays
+            is_needed
         });
     }
 
     fn reply(&mut self, context: &mut Context<'_>, id: &[u8], reply: Result<Bytes, Failure>) {
-        let Some(worker) = self.given.answer(id) else {
+        let Some(worker) = self.outstanding.answer(id) else {
             return;
         };
         match reply {
@@ -211,7 +216,8 @@ impl Requests {
         }
         for (service, (worker, credit)) in &mut self.workers {
             let new = offers.get(service).copied().unwrap_or(0);
-            if std::mem::replace(credit, new) != new {
+            if *credit != new {
+                *credit = new;
                 register(context, *worker, service, new);
             }
         }
@@ -219,9 +225,9 @@ impl Requests {
 
     pub(super) fn close(self, context: &mut Context<'_>) {
         context.close(self.requester);
-        self.workers
-            .into_values()
-            .for_each(|it| context.close(it.0));
+        for (worker, _) in self.workers.into_values() {
+            context.close(worker);
+        }
     }
 }
 

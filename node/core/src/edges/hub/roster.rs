@@ -65,9 +65,9 @@ impl Roster {
     /// The names that several edges use at the same time.
     pub(crate) fn shared_names(&self) -> Vec<String> {
         self.edges
-            .iter()
-            .filter(|it| it.1.was_shared)
-            .map(|it| it.1.edge.name.clone())
+            .values()
+            .filter(|it| it.was_shared)
+            .map(|it| it.edge.name.clone())
             .collect()
     }
 
@@ -116,9 +116,28 @@ impl Roster {
         self.merge(context, edge);
     }
 
-    /// Records that the edge on this connection is online or has disconnected. The hub's other
-    /// nodes are told on the next tick.
-    pub(super) fn note(
+    /// Records that the edge on this connection is online. The hub's other nodes are told on the
+    /// next tick.
+    pub(super) fn note_online(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        connection: &Connection,
+    ) {
+        self.note(context, client, connection, true);
+    }
+
+    /// Like [`Self::note_online`], for an edge that has disconnected.
+    pub(super) fn note_offline(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        connection: &Connection,
+    ) {
+        self.note(context, client, connection, false);
+    }
+
+    fn note(
         &mut self,
         context: &mut Context<'_>,
         client: ClientId,
@@ -139,7 +158,11 @@ impl Roster {
                 uplink: (edge.instance, client.0),
                 edge: connection.edge_id,
                 namesake: None,
-                lasts: u32::from(is_online) * 2 * connection.pings.silence(),
+                lasts: if is_online {
+                    2 * connection.pings.silence()
+                } else {
+                    Time::ZERO
+                },
             };
             self.presence.note(contact, context.now);
         }
@@ -171,7 +194,12 @@ impl Roster {
         // because different delays in transit distort the times.
         let is_newer = |known: &Row| {
             let is_end = known.edge.instance == edge.instance && !edge.is_online;
-            known.until <= until + OFFLINE_REPORT_TOLERANCE * u32::from(is_end)
+            let tolerance = if is_end {
+                OFFLINE_REPORT_TOLERANCE
+            } else {
+                Time::ZERO
+            };
+            known.until <= until + tolerance
         };
         if self.edges.get(&key).is_none_or(is_newer) {
             for alias in edge.aliases.iter().filter(|it| **it != edge.name) {
@@ -181,21 +209,34 @@ impl Roster {
                 }
             }
             let row = self.edges.entry(key).or_default();
-            self.revision += u64::from(row.until.is_zero() || row.edge.version != edge.version);
+            let is_new = row.until.is_zero();
+            if is_new || row.edge.version != edge.version {
+                self.revision += 1;
+            }
             row.edge = edge;
             row.until = until;
         }
 
         if self.edges.len() > MAX_EDGES {
-            let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-            self.edges
-                .keys()
-                .for_each(|it| *counts.entry(&it.1).or_default() += 1);
-            let largest = counts.into_iter().max_by_key(|it| it.1).map(|it| it.0);
-            let its = self.edges.iter().filter(|it| Some(&*it.0.1) == largest);
-            if let Some(oldest) = its.min_by_key(|it| it.1.until).map(|it| it.0.clone()) {
-                self.remove(context, &oldest);
-            }
+            self.evict(context);
+        }
+    }
+
+    /// Forgets the edge that has been silent longest among those of the client rule with the most
+    /// edges.
+    fn evict(&mut self, context: &mut Context<'_>) {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for (_, rule) in self.edges.keys() {
+            *counts.entry(rule).or_default() += 1;
+        }
+        let Some((largest, _)) = counts.into_iter().max_by_key(|(_, count)| *count) else {
+            return;
+        };
+
+        let of_rule = self.edges.iter().filter(|((_, rule), _)| rule == largest);
+        if let Some((oldest, _)) = of_rule.min_by_key(|(_, row)| row.until) {
+            let oldest = oldest.clone();
+            self.remove(context, &oldest);
         }
     }
 
@@ -204,17 +245,23 @@ impl Roster {
             .edges
             .iter()
             .filter(|(key, row)| {
-                key.0 == name && !row.is_heard(context.base) && !self.presence.is_connected(key)
+                let (edge_name, _) = key;
+                edge_name == name && !row.is_heard(context.base) && !self.presence.is_connected(key)
             })
-            .map(|it| it.0.clone())
+            .map(|(key, _)| key.clone())
             .collect();
-        offline.iter().for_each(|it| self.remove(context, it));
+        for key in &offline {
+            self.remove(context, key);
+        }
         offline.len()
     }
 
     fn remove(&mut self, context: &mut Context<'_>, key: &Key) {
-        self.revision += u64::from(self.has(key));
-        if let Some(row) = self.edges.remove(key).filter(|it| it.was_online) {
+        let Some(row) = self.edges.remove(key) else {
+            return;
+        };
+        self.revision += 1;
+        if row.was_online {
             row.report(context, EdgeChange::Offline);
         }
     }
@@ -225,7 +272,9 @@ impl Roster {
             context.broadcast(&Notice::Contacts(contacts));
         }
         self.report_changes(context);
-        self.revision += u64::from(self.edges.values().any(|it| it.until <= context.now));
+        if self.edges.values().any(|it| it.until <= context.now) {
+            self.revision += 1;
+        }
         self.edges.retain(|_, it| context.now < it.until);
         let changed: Vec<_> = std::mem::take(&mut self.changed)
             .into_iter()
@@ -251,7 +300,9 @@ impl Roster {
             if is_shared && !row.was_shared {
                 row.report(context, EdgeChange::Duplicate);
             }
-            reported += usize::from((row.was_online, row.was_shared) != (is_online, is_shared));
+            if row.was_online != is_online || row.was_shared != is_shared {
+                reported += 1;
+            }
             row.was_online = is_online;
             row.was_shared = is_shared;
             if reported == REPORTS {

@@ -159,16 +159,17 @@ impl Session {
     /// Whether the uplink session must run on each tick, because it waits for something that causes
     /// no wake-up.
     pub(super) fn is_waiting(&self) -> bool {
-        self.stream.has_frame()
-            || self.is_moving()
-            || match &self.part {
-                Part::Topics(topics, ..) => topics.has_gap(),
-                Part::Values(values) => values.is_waiting(),
-                Part::Requests(requests) => requests.memory() > 0,
-                Part::Proxy(proxy) => proxy.is_retiring(),
-                Part::Messages(messages) => messages.is_waiting(),
-                _ => false,
-            }
+        if self.stream.has_frame() || self.is_moving() {
+            return true;
+        }
+        match &self.part {
+            Part::Topics(topics, ..) => topics.has_gap(),
+            Part::Values(values) => values.is_waiting(),
+            Part::Requests(requests) => requests.memory() > 0,
+            Part::Proxy(proxy) => proxy.is_retiring(),
+            Part::Messages(messages) => messages.is_waiting(),
+            _ => false,
+        }
     }
 
     /// Whether the edge sends this uplink session's new work to another node of the hub.
@@ -180,8 +181,10 @@ impl Session {
     /// node's drain can go on. It is also `true` with version 1 of the uplink protocol, whose
     /// sessions cannot move.
     pub(super) fn needs_no_more(&self) -> bool {
+        if !self.stream.speaks(2) {
+            return true;
+        }
         match &self.part {
-            _ if !self.stream.speaks(2) => true,
             Part::Topics(.., handover) => handover.is_shut(),
             _ => self.is_moving(),
         }
@@ -192,13 +195,14 @@ impl Session {
     /// the edge ends itself.
     pub(super) fn is_over(&self, base: &Base) -> bool {
         let is_quiet = self.stream.backlog() == 0 && !self.stream.has_frame();
-        self.is_moving()
-            && is_quiet
-            && match &self.part {
-                Part::Requests(requests) => requests.clients().all(|it| base.is_idle(it)),
-                Part::Proxy(proxy) => base.is_idle(proxy.client()),
-                _ => false,
-            }
+        if !self.is_moving() || !is_quiet {
+            return false;
+        }
+        match &self.part {
+            Part::Requests(requests) => requests.clients().all(|it| base.is_idle(it)),
+            Part::Proxy(proxy) => base.is_idle(proxy.client()),
+            _ => false,
+        }
     }
 
     /// The uplink session's internal client, if the session carries topics.
@@ -322,16 +326,19 @@ impl Session {
     ) -> Result<bool, Broken> {
         let stream = &mut self.stream;
         let limits = context.common.settings.limits;
+        if self.connection.is_err() {
+            if let Part::Messages(messages) = &mut self.part {
+                messages.settle(context, published);
+            }
+            return Ok(false);
+        }
+        let max_length = limits.message_bytes + MARGIN_BYTES;
+        if stream.next_length().is_some_and(|it| it > max_length) {
+            return Err(Broken);
+        }
+
         let mut has_changed = false;
         match &mut self.part {
-            Part::Messages(messages) if self.connection.is_err() => {
-                messages.settle(context, published);
-                return Ok(false);
-            }
-            _ if self.connection.is_err() => return Ok(false),
-            _ if stream.next_length() > Some(limits.message_bytes + MARGIN_BYTES) => {
-                return Err(Broken);
-            }
             Part::Topics(_, None, _) => {}
             Part::Topics(topics, Some(wanted), handover) => {
                 let filter = Filter {
@@ -374,7 +381,8 @@ impl Session {
     }
 
     fn write(&self, context: &mut Context<'_>, step: Step) {
-        if let (Ok(connection), (node, number)) = (self.connection, self.owner.session) {
+        if let Ok(connection) = self.connection {
+            let (node, number) = self.owner.session;
             context.write(connection, &Packet::Session(node, number, step));
         }
     }

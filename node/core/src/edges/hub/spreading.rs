@@ -55,7 +55,7 @@ impl Spreading {
         let name_of = |node: Instance| Some((node, base.sessions().by_instance(node)?.name()));
         let names: BTreeMap<_, _> = mesh.current().filter_map(name_of).collect();
 
-        let with_edges = names.iter().filter(|it| counts.contains_key(it.0));
+        let with_edges = names.iter().filter(|(node, _)| counts.contains_key(node));
         for (_, name) in with_edges {
             if self.entries.insert(name.clone()) {
                 self.scouted.clear();
@@ -70,8 +70,8 @@ impl Spreading {
         // An edge could land at an entry node that is cut off from this one.
         let entries: Vec<_> = names
             .iter()
-            .filter(|it| self.entries.contains(it.1))
-            .map(|it| *it.0)
+            .filter(|(_, name)| self.entries.contains(*name))
+            .map(|(node, _)| *node)
             .collect();
         let is_unfit = |it: &Instance| mesh.is_peer_draining(*it) || mesh.is_cut_off_from(*it);
         let live: BTreeSet<_> = entries
@@ -85,8 +85,8 @@ impl Spreading {
         let is_known = |name: &String| self.entries.contains(name) || self.scouted.contains(name);
         let unscouted: Vec<_> = names
             .iter()
-            .filter(|it| mesh.is_live(*it.0) && !is_known(it.1))
-            .map(|it| it.1.clone())
+            .filter(|(node, name)| mesh.is_live(**node) && !is_known(name))
+            .map(|(_, name)| name.clone())
             .collect();
         let has_newcomer = unscouted.len() > self.unscouted.len();
         self.unscouted = unscouted;
@@ -143,11 +143,11 @@ impl Hub {
         if is_busy || context.now < self.spreading.not_before {
             return;
         }
-        let is_staying = |it: &Connection| it.edge.is_some() && it.departure == Departure::Untold;
+        let is_staying = |it: &Connection| it.edge.is_some() && it.departure == Departure::NotAsked;
         let staying: Vec<_> = self
             .connections
             .iter()
-            .filter(|it| is_staying(it.1))
+            .filter(|(_, connection)| is_staying(connection))
             .collect();
         let scouts = self.spreading.take_scouts(context.base, staying.len());
         let surplus = self.spreading.surplus(staying.len(), &counts).max(scouts);

@@ -28,12 +28,13 @@ impl Hub {
             };
             let client = self.sessions.get(&id).and_then(Session::connection);
             self.end(context, id);
-            let connection = client.and_then(|it| self.connections.get_mut(&it));
-            for id in connection
-                .filter(|it| it.departure != Departure::Moved)
-                .map(|it| std::mem::take(&mut it.sessions))
-                .unwrap_or_default()
-            {
+            let Some(connection) = client.and_then(|it| self.connections.get_mut(&it)) else {
+                continue;
+            };
+            if connection.departure == Departure::Moved {
+                continue;
+            }
+            for id in std::mem::take(&mut connection.sessions) {
                 if let Some(session) = self.sessions.get_mut(&id) {
                     session.detach(context);
                 }
@@ -75,7 +76,7 @@ impl Hub {
         if let Some((epoch, carrier)) = carrier {
             connection.next_topics = context.now + TOPICS_REOPEN_AFTER;
             connection.edge_id = Some(epoch.edge);
-            self.roster.note(context, client, connection, true);
+            self.roster.note_online(context, client, connection);
             let rule = connection
                 .rule
                 .as_ref()
@@ -101,16 +102,17 @@ impl Hub {
         let connection = &self.connections[&client];
         let rule = connection.rule.clone();
         let count = connection.sessions.len();
+        let (node, number) = id;
         match (step, self.sessions.get_mut(&id)) {
             (Step::Open(kind), None) if count < MAX_SESSIONS && has_room(context, count) => {
                 self.open(context, client, Owner { session: id, rule }, kind)?;
             }
-            (Step::CloseFrom(first), _) if first <= id.1 => {
+            (Step::CloseFrom(first), _) if first <= number => {
                 let own = self
                     .sessions
-                    .range((id.0, first)..=id)
-                    .filter(|it| it.1.owner().rule == rule);
-                for id in own.map(|it| *it.0).collect::<Vec<_>>() {
+                    .range((node, first)..=id)
+                    .filter(|(_, session)| session.owner().rule == rule);
+                for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
                     self.end(context, id);
                 }
             }
@@ -160,10 +162,10 @@ impl Hub {
 
 /// Whether this node may open another internal client for an edge that already has `clients`.
 pub(super) fn has_room(context: &Context<'_>, clients: usize) -> bool {
-    context.common.internal_clients()
-        < if clients < FEW_CLIENTS {
-            MAX_CLIENTS
-        } else {
-            MAX_CLIENTS / 2
-        }
+    let limit = if clients < FEW_CLIENTS {
+        MAX_CLIENTS
+    } else {
+        MAX_CLIENTS / 2
+    };
+    context.common.internal_clients() < limit
 }

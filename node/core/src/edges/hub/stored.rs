@@ -44,16 +44,16 @@ impl Hub {
 
     pub(super) fn store_edges(&mut self, context: &mut Context<'_>) {
         let revision = Some(self.roster.revision() + self.custodies.revision());
-        if context.base.disk.is_restoring()
-            || std::mem::replace(&mut self.stored, revision) == revision
-        {
+        if context.base.disk.is_restoring() || self.stored == revision {
             return;
         }
+        self.stored = revision;
 
         let entries = self.roster.versions().map(|(key, version)| {
+            let (name, rule) = key.clone();
             encode(&StoredEdge {
-                name: key.0.clone(),
-                rule: key.1.clone(),
+                name,
+                rule,
                 version: version.into(),
                 has_custody: self.custodies.is_open(key),
             })

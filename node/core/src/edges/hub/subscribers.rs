@@ -96,7 +96,7 @@ impl Subscribers {
             base.mesh().is_live(*node)
                 && self.members.get(node).is_none_or(|it| may_list(it, prefix))
         });
-        let all = (router.awaited_subscriptions()).chain(others.map(|it| it.1));
+        let all = (router.awaited_subscriptions()).chain(others.map(|(_, prefix)| prefix));
         all.filter(|it| is_awaited(it, rules)).collect()
     }
 }
@@ -132,7 +132,7 @@ fn shortest<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> Vec<&'a [u8]> {
         .collect::<BTreeSet<_>>()
         .into_iter()
         .take(MAX_SUBSCRIBERS)
-        .map(|it| it.1)
+        .map(|(_, prefix)| prefix)
         .collect()
 }
 

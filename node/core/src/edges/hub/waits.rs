@@ -16,23 +16,37 @@ use crate::wire::edges::{EdgeWaits, KnownEdge, Notice, Packet};
 /// Invariant: an edge for which no data waits has no entry in `edges`.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
-    /// For each uplink of this node, two statistics on waiting data: what the edge has reported
-    /// about its side, and what this node has last told the edge about the hub's side.
-    connections: BTreeMap<ClientId, (Report, Report)>,
+    /// The statistics that this node has exchanged with the edge on each of its uplinks.
+    connections: BTreeMap<ClientId, Exchanged>,
     /// Statistics on the data that waits for each edge's uplink, by the edge's name and client
-    /// rule. Each entry has the instance of the hub's node that has reported it.
-    edges: BTreeMap<(String, String), (u64, Report)>,
+    /// rule.
+    edges: BTreeMap<(String, String), NodeReport>,
     next_sample: Time,
     next_sweep: Time,
+}
+
+#[derive(Debug, Default)]
+struct Exchanged {
+    /// What the edge has reported about its side.
+    from_edge: Report,
+    /// What this node has last told the edge about the hub's side.
+    to_edge: Report,
+}
+
+#[derive(Debug)]
+struct NodeReport {
+    /// The instance of the hub's node that has made the report.
+    node: u64,
+    report: Report,
 }
 
 impl Waits {
     pub(crate) fn of(&self, edge: &KnownEdge, now: Time) -> Vec<Wait> {
         let report = self.edges.get(&(edge.name.clone(), edge.client.clone()));
         let all = report
-            .filter(|it| it.0 == edge.instance)
+            .filter(|it| it.node == edge.instance)
             .into_iter()
-            .flat_map(|it| it.1.read(now));
+            .flat_map(|it| it.report.read(now));
         if edge.is_online {
             return all.collect();
         }
@@ -43,15 +57,16 @@ impl Waits {
 
     pub(super) fn handle_edge(&mut self, connection: ClientId, waits: Vec<Wait>, now: Time) {
         let own = waits.into_iter().filter(|it| !it.is_to_edge);
-        self.connections.entry(connection).or_default().0 = Report::new(own, now);
+        self.connections.entry(connection).or_default().from_edge = Report::new(own, now);
     }
 
     pub(super) fn handle_member(&mut self, all: Vec<EdgeWaits>, now: Time) {
         for EdgeWaits { key, node, waits } in all {
             if waits.is_empty() {
-                _ = self.edges.remove(&key)
+                self.edges.remove(&key);
             } else {
-                _ = self.edges.insert(key, (node, Report::new(waits, now)))
+                let report = Report::new(waits, now);
+                self.edges.insert(key, NodeReport { node, report });
             }
         }
     }
@@ -63,11 +78,11 @@ impl Waits {
         let own: Vec<_> = self
             .edges
             .iter()
-            .filter(|it| it.1.0 == me)
+            .filter(|(_, known)| known.node == me)
             .map(|(key, known)| EdgeWaits {
                 key: key.clone(),
                 node: me,
-                waits: known.1.read(now).collect(),
+                waits: known.report.read(now).collect(),
             })
             .collect();
         if !own.is_empty() {
@@ -80,16 +95,20 @@ impl Waits {
     /// them if the hub's other nodes need an update.
     fn update(&mut self, edge: &KnownEdge, waits: Vec<Wait>, now: Time) -> Option<EdgeWaits> {
         let key = (edge.name.clone(), edge.client.clone());
-        let known = self.edges.remove(&key).filter(|it| it.0 == edge.instance);
-        let mut report = known.map(|it| it.1).unwrap_or_default();
-        let news = report.update(waits, now);
+        let known = self
+            .edges
+            .remove(&key)
+            .filter(|it| it.node == edge.instance);
+        let mut report = known.map(|it| it.report).unwrap_or_default();
+        let updates = report.update(waits, now);
         if !report.is_empty() {
-            self.edges.insert(key.clone(), (edge.instance, report));
+            let node = edge.instance;
+            self.edges.insert(key.clone(), NodeReport { node, report });
         }
         Some(EdgeWaits {
             key,
             node: edge.instance,
-            waits: news?,
+            waits: updates?,
         })
     }
 }
@@ -117,27 +136,27 @@ impl Hub {
             waits.edges.retain(|key, _| self.roster.has(key));
         }
 
-        let mut news = Vec::new();
+        let mut updates = Vec::new();
         for (client, connection) in &self.connections {
             let Some(edge) = &connection.edge else {
                 continue;
             };
             let sample = |id| self.sessions.get_mut(id)?.sample(context.base, now);
             let mut all: Vec<_> = connection.sessions.iter().filter_map(sample).collect();
-            let (theirs, told) = waits.connections.entry(*client).or_default();
+            let Exchanged { from_edge, to_edge } = waits.connections.entry(*client).or_default();
             if connection.protocol >= 2
-                && let Some(news) = told.update(all.clone(), now)
+                && let Some(changed) = to_edge.update(all.clone(), now)
             {
-                context.write(*client, &Packet::Waits(news));
+                context.write(*client, &Packet::Waits(changed));
             }
-            all.extend(theirs.read(now));
+            all.extend(from_edge.read(now));
             if !all.is_empty() || !waits.edges.is_empty() {
-                news.extend(waits.update(edge, all, now));
+                updates.extend(waits.update(edge, all, now));
             }
         }
 
-        if !news.is_empty() {
-            context.broadcast(&Notice::EdgeWaits(news));
+        if !updates.is_empty() {
+            context.broadcast(&Notice::EdgeWaits(updates));
         }
     }
 }

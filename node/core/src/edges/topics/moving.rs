@@ -26,7 +26,7 @@ use crate::wire::edges::{Frame, MAX_ITEMS, Passed};
 #[derive(Debug, Default)]
 pub(super) struct Moving {
     pub(super) is_paused: bool,
-    pub(super) owes_answer: bool,
+    pub(super) has_pending_answer: bool,
     /// The list of the messages that the hub's draining node has delivered to the edge has arrived
     /// in full. No further frame of the uplink session is read until `take_passed` is called.
     pub(super) has_passed: bool,
@@ -40,9 +40,10 @@ impl Moving {
     pub(super) fn add_passed(&mut self, more: Vec<Passed>, is_last: bool) -> Result<(), Broken> {
         self.passed.extend(more);
         self.has_passed = is_last;
-        (self.passed.len() <= MAX_SOURCES)
-            .then_some(())
-            .ok_or(Broken)
+        if self.passed.len() > MAX_SOURCES {
+            return Err(Broken);
+        }
+        Ok(())
     }
 
     pub(super) fn note_change(
@@ -52,10 +53,12 @@ impl Moving {
         added: &[Bytes],
         removed: &mut Vec<Bytes>,
     ) {
-        self.owes_answer = true;
+        self.has_pending_answer = true;
         if std::mem::take(&mut self.is_replacing) {
             let mut former = context.base.router().subscriptions_of(client);
-            added.iter().for_each(|it| _ = former.remove(&it[..]));
+            for prefix in added {
+                former.remove(&prefix[..]);
+            }
             removed.extend(
                 former
                     .into_iter()
@@ -87,7 +90,7 @@ impl Topics {
     /// Stops the edge's sending to the hub's draining node, and tells that node that the edge
     /// moves. Does nothing while the edge has yet to confirm a subscription of that node.
     pub(in crate::edges) fn pause(&mut self, stream: &mut Stream) {
-        if !self.moving.owes_answer {
+        if !self.moving.has_pending_answer {
             self.moving.is_paused = true;
             stream.send_move();
         }
@@ -96,7 +99,11 @@ impl Topics {
     /// Takes the list of the messages that the hub's draining node has delivered to the edge.
     /// Returns `None` until the whole list has arrived.
     pub(in crate::edges) fn take_passed(&mut self) -> Option<Vec<Passed>> {
-        std::mem::take(&mut self.moving.has_passed).then(|| std::mem::take(&mut self.moving.passed))
+        if !self.moving.has_passed {
+            return None;
+        }
+        self.moving.has_passed = false;
+        Some(std::mem::take(&mut self.moving.passed))
     }
 
     /// Resumes the edge's traffic after its move to another hub node, where it has subscribed to

@@ -61,20 +61,20 @@ pub(crate) struct Get {
 
 /// A client's request for last values (`$zmesh.get`) that is not fully answered yet.
 #[derive(Debug)]
-struct Open {
+struct OpenGet {
     client: ClientId,
     reply: Reply,
     reading: Reading,
     /// When the get times out. This is postponed whenever values arrive, and while the get waits
     /// for its client to read.
-    until: Time,
+    deadline: Time,
     /// The nodes whose pages have brought nothing new since the last progress. Waiting for another
     /// turn at one of them does not postpone the timeout.
-    fruitless: Vec<Instance>,
+    unproductive: Vec<Instance>,
     /// The number of values that the get has found.
     count: u64,
     /// Whether the get must fail if it finds nothing.
-    is_doubted: bool,
+    must_find_value: bool,
     /// The last values that are collected for the single reply to a REQ socket. `page_bytes` is
     /// their total size.
     page: Vec<Bytes>,
@@ -84,10 +84,10 @@ struct Open {
 /// The unfinished requests for last values (`$zmesh.get`) of this node's clients.
 #[derive(Debug, Default)]
 pub(crate) struct Gets {
-    open: Vec<Open>,
+    open: Vec<OpenGet>,
     /// How many requests for pages of last values this node has sent. The id of the next request is
     /// derived from it.
-    asked: u64,
+    fetch_count: u64,
     turns: Turns,
     /// The sum of the `page_bytes` of the open gets.
     collected_bytes: usize,
@@ -104,7 +104,7 @@ pub(crate) struct Gets {
     pub(crate) doubted: BTreeSet<Bytes>,
 }
 
-impl Open {
+impl OpenGet {
     /// Whether the last values are collected into a single reply, as a REQ socket needs, instead of
     /// being sent as one message each.
     fn is_paged(&self) -> bool {
@@ -117,24 +117,24 @@ impl Open {
         self.page_bytes >= READ_AHEAD_BYTES
     }
 
-    /// Passes the last values in a page from a node to the client. Skips the `doubted` partitions,
-    /// whose values are outdated or which that node may no longer own.
+    /// Passes the last values in a page from a node to the client. Skips the `untrusted`
+    /// partitions, whose values are outdated or which that node may no longer own.
     fn take(
         &mut self,
         context: &mut impl Requesters,
         from: Instance,
         page: &Page,
-        doubted: &PartitionSet,
+        untrusted: &PartitionSet,
     ) {
         let mut found = Vec::new();
         let now = context.now();
         let mesh = context.mesh();
         let collect = |message| found.push(message);
-        if self.reading.take(mesh, from, page, doubted, now, collect) {
-            self.until = now + GET_TIMEOUT;
-            self.fruitless.clear();
-        } else if !self.fruitless.contains(&from) {
-            self.fruitless.push(from);
+        if self.reading.take(mesh, from, page, untrusted, now, collect) {
+            self.deadline = now + GET_TIMEOUT;
+            self.unproductive.clear();
+        } else if !self.unproductive.contains(&from) {
+            self.unproductive.push(from);
         }
 
         self.count += found.len() as u64;
@@ -155,7 +155,7 @@ impl Open {
         if self.reading.is_partial && self.page.is_empty() {
             return context.fail(self.client, &self.reply, Code::Timeout, MISSING);
         }
-        if self.is_doubted && self.count == 0 {
+        if self.must_find_value && self.count == 0 {
             return context.fail(self.client, &self.reply, Code::Timeout, NOT_KEPT);
         }
         let count = self.count.to_string();
@@ -171,7 +171,9 @@ impl Open {
         } else {
             self.reading.reader.pending.to_bytes()
         };
-        next.extend(self.reading.is_partial.then_some(PARTIAL));
+        if self.reading.is_partial {
+            next.push(PARTIAL);
+        }
 
         let mut head = self.reply.envelope();
         head.extend([b"$zmesh.values", &next[..]].map(Cow::Borrowed));
@@ -206,14 +208,14 @@ impl Gets {
             return context.fail(client, &get.reply, code, text);
         }
 
-        let is_doubted = self.doubted.contains(&get.prefix);
-        if is_doubted {
+        let must_find_value = self.doubted.contains(&get.prefix);
+        if must_find_value {
             get.partitions = PartitionSet::from_iter([PartitionId::of_topic(&get.prefix)]);
             get.is_exact = true;
         }
 
         context.begin_get(client, &get.reply);
-        self.open.push(Open {
+        self.open.push(OpenGet {
             client,
             reply: get.reply,
             reading: Reading {
@@ -221,10 +223,10 @@ impl Gets {
                 is_partial: get.is_partial,
                 is_exact: get.is_exact,
             },
-            until: context.now() + GET_TIMEOUT,
-            fruitless: Vec::new(),
+            deadline: context.now() + GET_TIMEOUT,
+            unproductive: Vec::new(),
             count: 0,
-            is_doubted,
+            must_find_value,
             page: Vec::new(),
             page_bytes: 0,
         });
@@ -262,7 +264,7 @@ impl Gets {
         let open = &mut self.open[at];
         let queue = context.queue_of(open.client);
         if queue.is_some_and(|it| it.bytes() >= READ_AHEAD_BYTES) {
-            open.until = context.now() + GET_TIMEOUT;
+            open.deadline = context.now() + GET_TIMEOUT;
             return;
         }
 
@@ -274,12 +276,15 @@ impl Gets {
         let mesh = context.mesh();
         let all = mesh.live().iter().copied().chain([mesh.me()]);
         let owner = open.reading.first_owner(mesh);
-        let nodes = all.filter(|it| owner.is_none_or(|owner| owner == *it));
-        let mut last_id = FetchKind::Get.id(self.asked);
+        let nodes = all.filter(|node| match owner {
+            Some(owner) => *node == owner,
+            None => true,
+        });
+        let mut last_id = FetchKind::Get.id(self.fetch_count);
         let has_turn = |node| self.turns.is_free(context, node);
         let reader = &mut open.reading.reader;
         for (node, fetch) in reader.ask_some(nodes, has_turn, &mut last_id, context.now()) {
-            self.asked += 1;
+            self.fetch_count += 1;
             self.turns.begin(node, fetch.id, context.now());
             let output = Output::Inner(Inner::Fetch(node, fetch));
             context.output(output);
@@ -343,10 +348,10 @@ impl Gets {
             return;
         }
 
-        let mut doubted = self.owners.foreign(context.mesh(), from, page);
-        doubted.extend(stale.iter());
+        let mut untrusted = self.owners.foreign(context.mesh(), from, page);
+        untrusted.extend(stale.iter());
         let before = open.page_bytes;
-        open.take(context, from, page, &doubted);
+        open.take(context, from, page, &untrusted);
         self.collected_bytes += open.page_bytes - before;
 
         let is_full = open.is_full() && !open.reading.reader.is_waiting();
@@ -362,7 +367,7 @@ impl Gets {
         context.fail(open.client, &open.reply, Code::Timeout, text);
     }
 
-    fn end(&mut self, context: &mut impl Requesters, at: usize) -> Open {
+    fn end(&mut self, context: &mut impl Requesters, at: usize) -> OpenGet {
         let open = self.open.remove(at);
         self.collected_bytes -= open.page_bytes;
         context.end_get(open.client, &open.reply);
@@ -408,14 +413,16 @@ impl Gets {
             let has_room = self.has_room(context, at);
             let open = &mut self.open[at];
             let reader = &open.reading.reader;
-            let is_due = !reader.is_waiting() && !has_room && open.fruitless.is_empty();
-            let awaits = |node| is_due || reader.wants(node) && !open.fruitless.contains(&node);
-            if self.turns.answering(context.now()).any(awaits) {
-                open.until = context.now() + GET_TIMEOUT;
+            let waits_for_room = !reader.is_waiting() && !has_room && open.unproductive.is_empty();
+            let waits_for_turn = |node| reader.wants(node) && !open.unproductive.contains(&node);
+            let is_waiting = |node| waits_for_room || waits_for_turn(node);
+            if self.turns.answering(context.now()).any(is_waiting) {
+                open.deadline = context.now() + GET_TIMEOUT;
             }
 
-            let is_late = open.until <= context.now();
-            if open.is_full() || (is_late || !has_room) && !open.page.is_empty() {
+            let is_late = open.deadline <= context.now();
+            let cannot_continue = is_late || !has_room;
+            if open.is_full() || (cannot_continue && !open.page.is_empty()) {
                 // Send the REQ socket the values that are collected so far, even after a timeout.
                 // It loses nothing: its next get asks for the remaining partitions, and fails if
                 // they still do not arrive.

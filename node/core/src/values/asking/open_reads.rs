@@ -124,13 +124,15 @@ impl OpenReads {
     }
 
     pub(super) fn remove_where(&mut self, selects: impl Fn(&Open) -> bool) -> Vec<Open> {
-        self.by_number
+        let numbers: Vec<u64> = self
+            .by_number
             .iter()
-            .filter(|it| selects(it.1))
-            .map(|it| *it.0)
-            .collect::<Vec<_>>()
+            .filter(|(_, open)| selects(open))
+            .map(|(number, _)| *number)
+            .collect();
+        numbers
             .into_iter()
-            .filter_map(|it| self.remove(it))
+            .filter_map(|number| self.remove(number))
             .collect()
     }
 
@@ -138,7 +140,7 @@ impl OpenReads {
     pub(super) fn at(&self, step: Step) -> impl Iterator<Item = u64> {
         self.by_step
             .range((step, 0)..=(step, u64::MAX))
-            .map(|it| it.1)
+            .map(|(_, number)| *number)
     }
 
     pub(super) fn pop(&mut self, step: Step) -> Option<Open> {

@@ -47,7 +47,9 @@ impl Pages {
         now: Time,
     ) -> Vec<Bytes> {
         let leases: Vec<_> = readers.map(|it| (it, Arc::new(page.clone()))).collect();
-        let readers = leases.iter().map(|it| (it.0, Arc::downgrade(&it.1)));
+        let readers = leases
+            .iter()
+            .map(|(client, lease)| (*client, Arc::downgrade(lease)));
         self.bytes += page.len();
         self.unread.push_back(Page {
             bytes: page.len(),
@@ -56,7 +58,7 @@ impl Pages {
         });
         leases
             .into_iter()
-            .map(|it| Bytes::from_owner(Lease(it.1)))
+            .map(|(_, lease)| Bytes::from_owner(Lease(lease)))
             .collect()
     }
 
@@ -68,7 +70,7 @@ impl Pages {
     /// Stops counting the pages that all their readers have read.
     pub(super) fn release(&mut self) {
         self.unread.retain_mut(|page| {
-            page.readers.retain(|it| it.1.strong_count() > 0);
+            page.readers.retain(|(_, lease)| lease.strong_count() > 0);
             if page.readers.is_empty() {
                 self.bytes -= page.bytes;
             }
@@ -85,7 +87,7 @@ impl Pages {
             && now >= page.since + PAGE_STALLED_AFTER
         {
             self.bytes -= page.bytes;
-            stalled.extend(page.readers.iter().map(|it| it.0));
+            stalled.extend(page.readers.iter().map(|(client, _)| *client));
             self.unread.pop_front();
         }
         stalled

@@ -35,21 +35,20 @@ impl Reading {
         is_first.then(|| mesh.live_owner_of(Partition::of_topic(&self.reader.prefix)))
     }
 
-    /// Passes the messages of a page to `found`. Skips the `doubted` partitions, for which the
-    /// caller does not trust the page's sender. Returns whether the get has read any new partition
-    /// from the page.
+    /// Passes the messages of a page to `found`. Ignores the page's values in the `untrusted`
+    /// partitions. Returns whether the get has read any new partition from the page.
     pub(super) fn take(
         &mut self,
         mesh: &Mesh,
         from: Instance,
         page: &Page,
-        doubted: &PartitionSet,
+        untrusted: &PartitionSet,
         now: Time,
         mut found: impl FnMut(Bytes),
     ) -> bool {
         self.is_partial |= mesh.coverage() == Coverage::Partial;
-        let read = self.reader.take(from, page, doubted, now);
-        let taken = page.batch.for_each_record(|header, chunk, range| {
+        let read = self.reader.take(from, page, untrusted, now);
+        let result = page.batch.for_each_record(|header, chunk, range| {
             if !read.contains(header.stream.partition()) {
                 return Ok(());
             }
@@ -59,7 +58,7 @@ impl Reading {
                 }
             })
         });
-        invariant("the router passes on only valid pages", || taken.is_ok());
+        invariant("the router passes on only valid pages", || result.is_ok());
         !read.is_empty()
     }
 }

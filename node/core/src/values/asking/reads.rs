@@ -71,27 +71,23 @@ impl Read {
         let id = frame(1, MAX_NAME_BYTES);
         reply.form = id.clone().map_or(Form::Plain, Form::Named);
 
-        let text = match (
-            id,
-            frame(2, MAX_PREFIX_BYTES),
-            message.get(3),
-            message.count(),
-        ) {
-            (Some(id), Some(topic), Some(cursor), 4) => match CursorText::of(&topic).parse(&cursor)
-            {
-                Some(start) => {
-                    return Ok(Self {
-                        reply,
-                        id,
-                        topic,
-                        start,
-                    });
-                }
-                None => BAD_CURSOR.into(),
-            },
-            _ => FORMAT.into(),
+        let topic = frame(2, MAX_PREFIX_BYTES);
+        let (Some(id), Some(topic), Some(cursor), 4) = (id, topic, message.get(3), message.count())
+        else {
+            let text = FORMAT.into();
+            return Err(Refusal { reply, text });
         };
-        Err(Refusal { reply, text })
+        let Some(start) = CursorText::of(&topic).parse(&cursor) else {
+            let text = BAD_CURSOR.into();
+            return Err(Refusal { reply, text });
+        };
+
+        Ok(Self {
+            reply,
+            id,
+            topic,
+            start,
+        })
     }
 
     /// A hash of the topic and the cursor.
@@ -149,7 +145,9 @@ impl Reads {
 
     fn answer(&mut self, context: &mut impl Requesters, open: &Open, page: &Bytes) {
         let status = frames(page, 0..page.len()).next();
-        self.gaps += u64::from(status.is_some_and(|(_, range)| page[range] == *b"gap"));
+        if status.is_some_and(|(_, range)| page[range] == *b"gap") {
+            self.gaps += 1;
+        }
         open.read.answer(context, open.client, page);
     }
 
@@ -221,8 +219,8 @@ impl Reads {
         }
     }
 
-    /// The clients of a rule may have as many reads as they leave free. So there is room for
-    /// others, however many rules use their shares.
+    /// Whether the clients of a rule may open another read. They may use only as many of the
+    /// node's reads as remain free, so that there is always room for the clients of other rules.
     fn has_share(&self, rule: &ClientRule) -> bool {
         self.open.count_with(rule) < MOST_OPEN - self.open.len()
     }

@@ -17,10 +17,10 @@ const LEAST_PAGE_BYTES: usize = 64 << 10;
 
 /// The recent requests for pages that are not answered yet, also those of gets that have ended.
 #[derive(Debug, Default)]
-pub(super) struct Turns(BTreeMap<Instance, Asked>);
+pub(super) struct Turns(BTreeMap<Instance, NodeFetches>);
 
 #[derive(Debug, Default)]
-struct Asked {
+struct NodeFetches {
     open: BTreeMap<FetchId, Time>,
     /// When the node last sent a page.
     answered_at: Option<Time>,
@@ -31,15 +31,15 @@ struct Asked {
 impl Turns {
     /// Whether another page from this node is likely to fit into its share.
     pub(super) fn is_free(&self, context: &impl Requesters, node: Instance) -> bool {
-        let Some(asked) = self.0.get(&node) else {
+        let Some(fetches) = self.0.get(&node) else {
             return true;
         };
-        let page_bytes = match asked.answered_at {
-            Some(_) => asked.page_bytes.max(LEAST_PAGE_BYTES),
+        let page_bytes = match fetches.answered_at {
+            Some(_) => fetches.page_bytes.max(LEAST_PAGE_BYTES),
             None => FIRST_PAGE_BYTES,
         };
         let share = context.budgets().page_bytes() / (context.mesh().live().len() + 1);
-        asked.open.len() < (share / page_bytes).max(1)
+        fetches.open.len() < (share / page_bytes).max(1)
     }
 
     pub(super) fn begin(&mut self, node: Instance, id: FetchId, now: Time) {
@@ -48,10 +48,13 @@ impl Turns {
 
     /// Notes that a page has arrived. A warning only comes before the answer.
     pub(super) fn end(&mut self, node: Instance, page: &Page, now: Time) {
-        if let Some(asked) = self.0.get_mut(&node).filter(|_| !page.is_warning()) {
-            asked.open.remove(&page.id);
-            asked.answered_at = Some(now);
-            asked.page_bytes = asked.page_bytes.max(page.batch.bytes());
+        if page.is_warning() {
+            return;
+        }
+        if let Some(fetches) = self.0.get_mut(&node) {
+            fetches.open.remove(&page.id);
+            fetches.answered_at = Some(now);
+            fetches.page_bytes = fetches.page_bytes.max(page.batch.bytes());
         }
     }
 
@@ -60,17 +63,19 @@ impl Turns {
         let is_recent = move |at| now < at + GET_TURN_LASTS;
         self.0
             .iter()
-            .filter(move |it| it.1.answered_at.is_some_and(is_recent))
-            .map(|it| *it.0)
+            .filter(move |(_, fetches)| fetches.answered_at.is_some_and(is_recent))
+            .map(|(node, _)| *node)
     }
 
     /// Frees the turns of requests that are lost, or that their node holds back.
     pub(super) fn expire(&mut self, now: Time) {
-        self.0.retain(|_, asked| {
-            asked.open.retain(|_, since| now < *since + GET_TURN_LASTS);
-            asked.page_bytes -= asked.page_bytes / 8;
-            asked.answered_at.take_if(|at| now >= *at + GET_TIMEOUT);
-            !asked.open.is_empty() || asked.answered_at.is_some()
+        self.0.retain(|_, fetches| {
+            fetches
+                .open
+                .retain(|_, since| now < *since + GET_TURN_LASTS);
+            fetches.page_bytes -= fetches.page_bytes / 8;
+            fetches.answered_at.take_if(|at| now >= *at + GET_TIMEOUT);
+            !fetches.open.is_empty() || fetches.answered_at.is_some()
         });
     }
 }

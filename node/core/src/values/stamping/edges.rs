@@ -46,12 +46,13 @@ pub(super) fn place(
         // only if no data may be missing in the hub. That time is an estimate, and must not win
         // against a value that an absent node still has.
         let time = date_in(key, name).filter(|_| incomplete_since.is_none());
-        (last == Stamp::ZERO && !may_be_deleted)
-            .then(|| time.unwrap_or_default().min(entered).max(Stamp::OLDEST))
+        let is_lost = last == Stamp::ZERO && !may_be_deleted;
+        is_lost.then(|| time.unwrap_or_default().min(entered).max(Stamp::OLDEST))
     } else {
         let is_concurrent = delay < CONCURRENT_EDGE_WRITE && values.has_history(name);
         // A feed has no value that a late message could replace.
-        (last < written || is_concurrent || values.is_feed(name)).then(|| written.max(last.next()))
+        let is_accepted = last < written || is_concurrent || values.is_feed(name);
+        is_accepted.then(|| written.max(last.next()))
     };
     let Some(stamp) = stamp.filter(|it| !has_expired(record, name, *it, values, now)) else {
         return Some((record.clone().emptied(), entered));
@@ -84,10 +85,12 @@ pub(in crate::values) fn age_of_write(stamp: Stamp, present: Stamp) -> Time {
 /// Whether an edge's write is already older than its topic's `keep-for`. Deletions do not expire.
 fn has_expired(record: &Record, name: &[u8], stamp: Stamp, values: &mut Store, now: Time) -> bool {
     let age = age_of_write(stamp, values.clock().read(now));
-    values.keep_for(name).is_some_and(|most| age >= most) && {
-        let message = unmarked_body(record);
-        !matches!(item_at(&message, 0, WIDEST), Ok(Item::Message(it)) if deletes(&it, &message))
+    if values.keep_for(name).is_none_or(|keep_for| age < keep_for) {
+        return false;
     }
+
+    let message = unmarked_body(record);
+    !matches!(item_at(&message, 0, WIDEST), Ok(Item::Message(span)) if deletes(&span, &message))
 }
 
 /// Whether the hub may fail an edge's write now, to have it resent later. It may not if the write

@@ -54,10 +54,8 @@ pub(super) fn place(
     let body = Bytes::from([&first, &record.body[span.end as usize..]].concat());
     record.header.length = body.len() as u32;
     record.body = body.into();
-    let last = values
-        .last_of(name)
-        .0
-        .max(last.map_or(Stamp::ZERO, |it| it.0));
+    let (highest_stored, _) = values.last_of(name);
+    let last = highest_stored.max(last.map_or(Stamp::ZERO, |(stamp, _)| stamp));
     let stamp = values.give_stamp(&record, entered.max(last.next()), now);
     Some((record, stamp))
 }

@@ -128,9 +128,9 @@ impl Store {
                 name,
             }) = changed.take_next()
         {
-            let skipped = match last.as_ref().zip(name.as_ref()) {
-                Some((last, name)) => self.names_between(last, name),
-                None => PAGE_ROWS,
+            let skipped = match (&last, &name) {
+                (Some(last), Some(name)) => self.names_between(last, name),
+                _ => PAGE_ROWS,
             };
             self.add_rows(&mut batch, &mut changed, partition, rest, name.as_ref());
             batch.spend(skipped * weight * SKIPPED_BYTES);
@@ -147,7 +147,7 @@ impl Store {
             .names
             .range::<TopicName, _>((Excluded(one), Unbounded))
             .take(PAGE_ROWS)
-            .take_while(|it| it.0 < next)
+            .take_while(|(name, _)| *name < next)
             .count()
     }
 
@@ -175,12 +175,12 @@ impl Store {
             // That row preserves the highest stamp of such removed topics.
             needs_seen |= topic.is_none() && copy.is_some();
 
-            let right = match written {
+            let valid_up_to = match written {
                 Written::UpTo(stamp) => Some(stamp),
                 Written::Nothing | Written::Outdated => None,
             };
             let mut rows = topic
-                .map(|it| topic_rows(it, right, batch.clocks, batch.now))
+                .map(|it| topic_rows(it, valid_up_to, batch.clocks, batch.now))
                 .unwrap_or_default();
             // If the topic's rows do not all fit, postpone the rest to the next disk batch. Do not
             // split rows that replace all of the topic's rows on the disk, because a crash in
@@ -195,7 +195,7 @@ impl Store {
             let bytes = rows
                 .entries
                 .iter()
-                .map(|it| bytes_of(&it.1))
+                .map(|(_, row)| bytes_of(row))
                 .sum::<usize>()
                 .max(ROW_BYTES);
             batch.spend(bytes);
@@ -203,8 +203,9 @@ impl Store {
 
             let all = batch.rows_of(partition);
             let name = name.to_bytes();
-            all.new_topics
-                .extend((written == Written::Nothing).then(|| name.clone()));
+            if written == Written::Nothing {
+                all.new_topics.insert(name.clone());
+            }
             all.topics.insert(name, rows);
         }
 
@@ -269,5 +270,6 @@ fn truncate(rows: &mut TopicRows, mut bytes: usize) -> Option<Stamp> {
         bytes == 0 && rank.stamp < next.stamp && rank.stamp > row.forgotten
     })?;
     rows.entries.truncate(last + 1);
-    Some(rows.entries[last].0.stamp)
+    let (rank, _) = &rows.entries[last];
+    Some(rank.stamp)
 }

@@ -86,14 +86,16 @@ impl Changed {
     /// a copy, gets its ack.
     pub(super) fn awaited(&self) -> PartitionSet {
         let awaited = self.partitions.iter().filter(|(_, it)| it.is_awaited());
-        awaited.map(|it| *it.0).collect()
+        awaited.map(|(partition, _)| *partition).collect()
     }
 
     /// How many topics of a partition have yet to be written to the disk after a copy was merged
     /// into it. Zero if no merged data waits.
     pub(super) fn backlog_in(&self, partition: PartitionId) -> usize {
-        let it = self.partitions.get(&partition);
-        it.filter(|it| it.bulk > 0).map_or(0, |it| it.topics.len())
+        match self.partitions.get(&partition) {
+            Some(changes) if changes.bulk > 0 => changes.topics.len(),
+            _ => 0,
+        }
     }
 
     /// Notes that a topic must be written to the disk, if it differs from its earlier state
@@ -127,13 +129,15 @@ impl Changed {
             Some(written @ Written::UpTo(_)) if !is_appended => *written = Written::Outdated,
             Some(_) => {}
             None if was_void => {
-                topics.extend((!topic.is_void()).then(|| (topic.name.clone(), Written::Nothing)));
+                if !topic.is_void() {
+                    topics.insert(topic.name.clone(), Written::Nothing);
+                }
             }
             None => {
-                let right = before.last.filter(|_| is_appended);
+                let valid_up_to = before.last.filter(|_| is_appended);
                 topics.insert(
                     topic.name.clone(),
-                    right.map_or(Written::Outdated, Written::UpTo),
+                    valid_up_to.map_or(Written::Outdated, Written::UpTo),
                 );
             }
         }
@@ -161,9 +165,10 @@ impl Changed {
     /// it to reach the disk. The wait includes the partition's earlier changes, because these may
     /// contain the same values.
     pub(super) fn note_merged(&mut self, partition: PartitionId, bytes: usize) {
-        if let Some(it) = self.partitions.get_mut(&partition) {
-            it.merged_in.get_or_insert(self.cursor.0);
-            it.bulk = it.bulk.max(bytes);
+        if let Some(changes) = self.partitions.get_mut(&partition) {
+            let (pass, _) = self.cursor;
+            changes.merged_in.get_or_insert(pass);
+            changes.bulk = changes.bulk.max(bytes);
             self.is_moving |= bytes > 0;
         }
     }
@@ -171,15 +176,15 @@ impl Changed {
     /// A partition's changes that wait for the disk, for the caller to add to. The partition's
     /// place in the order of writing is computed again later.
     fn changes_of(&mut self, partition: PartitionId) -> &mut Unwritten {
-        let it = self.partitions.entry(partition).or_insert_with(|| {
+        let changes = self.partitions.entry(partition).or_insert_with(|| {
             self.unplaced.insert(partition);
             Unwritten::default()
         });
-        if let Some(head) = it.head.take() {
+        if let Some(head) = changes.head.take() {
             self.heads.remove(&(head, partition));
             self.unplaced.insert(partition);
         }
-        it
+        changes
     }
 
     /// Takes the changes of the partition in which an ack has waited longest for the disk.
@@ -198,12 +203,12 @@ impl Changed {
         });
         let (head, partition) = self.heads.pop_first()?;
         self.cursor = head;
-        let mut it = self.partitions.remove(&partition).expect("it is listed");
-        let (round, name) = it.head.take().expect("it was placed");
-        let is_overdue = it.merged_in.is_some_and(|since| round > since + 1);
+        let mut rest = self.partitions.remove(&partition).expect("it is listed");
+        let (pass, name) = rest.head.take().expect("it was placed");
+        let is_overdue = rest.merged_in.is_some_and(|since| pass > since + 1);
         Some(NextChanges {
             partition,
-            rest: it,
+            rest,
             name: (!is_overdue).then_some(name),
         })
     }
@@ -220,15 +225,17 @@ impl Changed {
     }
 
     fn place(&mut self, partition: PartitionId) {
-        let it = self.partitions.get_mut(&partition).expect("it is listed");
-        let (round, name) = &self.cursor;
-        let mut later = it.topics.range::<TopicName, _>((Excluded(name), Unbounded));
-        let head = match (later.next(), it.topics.first_key_value()) {
-            (Some((next, _)), _) => (*round, next.clone()),
-            (None, Some((first, _))) => (round + 1, first.clone()),
+        let changes = self.partitions.get_mut(&partition).expect("it is listed");
+        let (pass, name) = &self.cursor;
+        let mut later = changes
+            .topics
+            .range::<TopicName, _>((Excluded(name), Unbounded));
+        let head = match (later.next(), changes.topics.first_key_value()) {
+            (Some((next, _)), _) => (*pass, next.clone()),
+            (None, Some((first, _))) => (pass + 1, first.clone()),
             (None, None) => self.cursor.clone(),
         };
         self.heads.insert((head.clone(), partition));
-        it.head = Some(head);
+        changes.head = Some(head);
     }
 }

@@ -42,10 +42,11 @@ impl Store {
         }
 
         let mut keys = Vec::from_iter(self.keys.of(partition));
-        keys.sort_unstable_by_key(|it| it.0);
-        for (key, it) in &keys {
+        keys.sort_unstable_by_key(|(key, _)| *key);
+        for (key, attempt) in &keys {
+            let (origin, number) = attempt.id;
             bytes.extend_from_slice(&key.to_le_bytes());
-            put(&mut bytes, [it.id.0.0, it.id.1.get(), it.stamp.get()]);
+            put(&mut bytes, [origin.0, number.get(), attempt.stamp.get()]);
         }
 
         let hash = blake3::hash(&bytes);
@@ -59,12 +60,12 @@ impl Store {
     pub(in crate::values) fn has_digest(
         &self,
         partition: PartitionId,
-        theirs: Digest,
+        remote: Digest,
         now: Time,
     ) -> bool {
         let (own, _) = self.digest(partition, now);
-        let excess = Time::from_millis(own.silent_ms.saturating_sub(theirs.silent_ms));
-        own.hash == theirs.hash && excess <= AGE_ERROR
+        let excess = Time::from_millis(own.silent_ms.saturating_sub(remote.silent_ms));
+        own.hash == remote.hash && excess <= AGE_ERROR
     }
 }
 

@@ -32,8 +32,8 @@ impl Store {
     pub(crate) fn plan_notifying(&mut self, now: Time) {
         let is_due = |it: &PartitionCopy| it.expires_at.is_some_and(|at| at <= clock(now));
         if self.rules.notifies_any() {
-            let due = self.copies.iter().filter(|it| is_due(it.1));
-            self.unsearched.extend(due.map(|it| it.0));
+            let due = self.copies.iter().filter(|(_, copy)| is_due(copy));
+            self.unsearched.extend(due.map(|(partition, _)| partition));
         }
     }
 
@@ -77,24 +77,24 @@ impl Store {
             return;
         };
 
-        let has_waited = copy.merged_at + RULE_GRACE <= now;
+        let is_grace_over = copy.merged_at + RULE_GRACE <= now;
         copy.is_lasting = true;
-        let is_over = |topic: &&Topic| {
+        let is_expired = |topic: &&Topic| {
             let rule = self.rules.rule_of(&topic.name);
             copy.is_lasting &= is_lasting(rule) || topic.messages() == 0;
             match rule {
                 Some(rule) if rule.keep > 0 => has_expired(topic, rule.keep_for, now),
-                _ => has_waited && has_expired(topic, Some(RULE_GRACE), now),
+                _ => is_grace_over && has_expired(topic, Some(RULE_GRACE), now),
             }
         };
 
-        let over: Vec<_> = copy
+        let expired: Vec<_> = copy
             .topics
             .values()
-            .filter(is_over)
+            .filter(is_expired)
             .map(|topic| topic.name.clone())
             .collect();
-        for name in over.iter() {
+        for name in expired.iter() {
             self.forget_topic(name, now);
         }
         let copy = self.copies.get_mut(&partition);

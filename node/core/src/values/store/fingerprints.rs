@@ -18,15 +18,15 @@ pub(in crate::values) enum Precedence {
     Own,
     /// The received copy is from the owner, or is more recent than this node's. The version is that
     /// of the unstored records in its log, if there are any.
-    Theirs(Option<Version>),
+    Remote(Option<Version>),
 }
 
 /// Which of two merging copies of a partition has had all writes of the other.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Kinship {
+pub(super) struct Lineage {
     own_covers: bool,
-    theirs_covers: bool,
-    prefers_theirs: bool,
+    remote_covers: bool,
+    prefers_remote: bool,
 }
 
 /// The facts about one copy of a topic that decide the fingerprint after a merge.
@@ -40,16 +40,16 @@ pub(super) struct History {
     stamp: Stamp,
 }
 
-impl Kinship {
+impl Lineage {
     pub(super) fn of(own: &Ancestry, theirs: &Ancestry, precedence: Precedence) -> Self {
         let mut with_log = theirs.clone();
-        if let Precedence::Theirs(Some(version)) = precedence {
+        if let Precedence::Remote(Some(version)) = precedence {
             with_log.note(version.at(Stamp::MAX));
         }
         Self {
             own_covers: own.covers(theirs),
-            theirs_covers: with_log.covers(own),
-            prefers_theirs: matches!(precedence, Precedence::Theirs(_)),
+            remote_covers: with_log.covers(own),
+            prefers_remote: matches!(precedence, Precedence::Remote(_)),
         }
     }
 
@@ -77,13 +77,13 @@ impl Kinship {
                 own.fingerprint.scrambled(last)
             };
         }
-        if [Fingerprint::EMPTY, theirs.fingerprint].contains(&own.fingerprint) {
+        if own.fingerprint == Fingerprint::EMPTY || own.fingerprint == theirs.fingerprint {
             return theirs.fingerprint;
         }
 
         // A copy that brings nothing new changes no cursor, so a merge can be repeated.
         if self.own_covers
-            && !self.prefers_theirs
+            && !self.prefers_remote
             && own.continued_to(merged) == Some(own.fingerprint)
         {
             return own.fingerprint;
@@ -91,9 +91,9 @@ impl Kinship {
 
         let mut bases = [
             self.own_covers.then_some(own),
-            self.theirs_covers.then_some(theirs),
+            self.remote_covers.then_some(theirs),
         ];
-        if self.prefers_theirs {
+        if self.prefers_remote {
             bases.reverse();
         }
         (own.united_with(theirs, merged, first_attempt))
@@ -149,19 +149,21 @@ impl History {
         first_attempt: impl Fn(&Id) -> Option<Id>,
     ) -> Option<Fingerprint> {
         let places: HashMap<Fingerprint, usize> = self.backwards().zip(0..).collect();
-        let (theirs, common) = other
+        let (other_new_count, common) = other
             .backwards()
             .enumerate()
             .find(|(_, it)| places.contains_key(it))?;
         let (own_new, own_old) = self.ids.split_at(places[&common]);
-        let (their_new, their_old) = other.ids.split_at(theirs);
-        let new: BTreeSet<_> = own_new.iter().chain(their_new).collect();
+        let (other_new, other_old) = other.ids.split_at(other_new_count);
+        let new: BTreeSet<_> = own_new.iter().chain(other_new).collect();
 
         // The sum is not exact if it has a resend already, or if one has kept its own id.
         let remaining = merged.all().map(Entry::id);
-        let mut settled = remaining.chain(own_old.iter().chain(their_old).copied());
-        let mut firsts = new.iter().filter_map(|it| first_attempt(it));
-        if settled.any(|it| first_attempt(&it).is_some()) || firsts.any(|it| !new.contains(&it)) {
+        let mut settled = remaining.chain(own_old.iter().chain(other_old).copied());
+        let mut first_attempts = new.iter().filter_map(|it| first_attempt(it));
+        if settled.any(|it| first_attempt(&it).is_some())
+            || first_attempts.any(|it| !new.contains(&it))
+        {
             return None;
         }
 

@@ -41,7 +41,8 @@ pub(super) struct EarlyDrops {
 
 impl EarlyDrops {
     fn review(&mut self, now: Time) {
-        if std::mem::replace(&mut self.reviewed, self.count) != self.count {
+        if self.reviewed != self.count {
+            self.reviewed = self.count;
             self.reported_until = now + EARLY_DROP_REPORTED_FOR;
         }
     }
@@ -78,7 +79,7 @@ impl Store {
     /// Temporarily raises the memory limit to the size of the stored values, so that none is
     /// evicted although they exceed `kept-size`.
     pub(super) fn accept_size(&mut self) {
-        self.taken_over = self.taken_over.max(self.index.bytes());
+        self.raised_limit = self.raised_limit.max(self.index.bytes());
         self.limit_history();
     }
 
@@ -107,7 +108,7 @@ impl Store {
     }
 
     fn budget(&self) -> usize {
-        self.limit.unwrap_or(usize::MAX).max(self.taken_over)
+        self.limit.unwrap_or(usize::MAX).max(self.raised_limit)
     }
 
     /// Evicts a topic that is too large for the memory limit even if all others were evicted.
@@ -145,8 +146,8 @@ impl Store {
 
         let most = self.index.live.feed_bytes().saturating_sub(spared);
         self.return_to_limit(most.min(before - self.index.bytes()), now);
-        if self.limit >= Some(self.index.bytes()) {
-            self.taken_over = 0;
+        if self.limit.is_some_and(|limit| self.index.bytes() <= limit) {
+            self.raised_limit = 0;
         }
         self.limit_history();
     }
@@ -159,7 +160,7 @@ impl Store {
             && let Some(Victim::Feed(name)) = self.index.victim(limit)
         {
             self.trim_feed(&name, bytes, now);
-            self.taken_over = self.index.bytes();
+            self.raised_limit = self.index.bytes();
         }
     }
 
@@ -193,7 +194,7 @@ impl Store {
     /// also use the free part of `kept-size`, so none is forgotten when many values are deleted at
     /// once.
     fn limit_history(&mut self) {
-        let budget = self.limit.unwrap_or(0).max(self.taken_over);
+        let budget = self.limit.unwrap_or(0).max(self.raised_limit);
         let room = budget.saturating_sub(self.index.bytes());
         while self.index.ended.bytes.saturating_sub(room) > self.history_limit()
             && let Some((_, name)) = self.index.ended.oldest()
@@ -219,7 +220,7 @@ impl Store {
     }
 
     /// Removes the tombstone of a deleted, evicted or expired topic, so that even its name is
-    /// forgotten. One that `is_early` is counted, unless no older value could return.
+    /// forgotten. With `is_early`, counts an early drop if an older value could return.
     fn remove_ended(&mut self, name: &[u8], is_early: bool) {
         let partition = PartitionId::of_topic(name);
         let copy = self
@@ -232,15 +233,19 @@ impl Store {
         // needs no note, because the older value would expire anyway.
         let keep_for = self.rules.rule_of(name).and_then(|it| it.keep_for);
         let start = self.stamps.start().as_time();
-        let written = match topic.entries().is_empty() {
-            false => Some(topic.touched()),
-            true if keep_for.is_some() => None,
-            true => clock(topic.forgotten.as_time()).checked_sub(start),
+        let written = if !topic.entries().is_empty() {
+            Some(topic.touched())
+        } else if keep_for.is_some() {
+            None
+        } else {
+            clock(topic.forgotten.as_time()).checked_sub(start)
         };
         if let Some(written) = written {
             let at = self.forgotten_at.entry(partition).or_default();
             *at = written.max(*at);
-            self.early_drops.count += u64::from(is_early);
+            if is_early {
+                self.early_drops.count += 1;
+            }
         }
         let stamp = self.index.remove(partition, &mut copy.topics, name);
         copy.forgotten = copy.forgotten.max(stamp);
@@ -288,13 +293,12 @@ impl Store {
             // `KEY_LIFETIME`, so that a node that was cut off or has restarted learns of the
             // deletions.
             let is_excess = self.index.ended.bytes > self.history_limit() && !self.keys.are_held();
-            let end = since
-                + if is_excess {
-                    KEY_LIFETIME
-                } else {
-                    DELETION_LIFETIME
-                };
-            if clock(now) < end || !budget.allows(now) {
+            let lifetime = if is_excess {
+                KEY_LIFETIME
+            } else {
+                DELETION_LIFETIME
+            };
+            if clock(now) < since + lifetime || !budget.allows(now) {
                 break;
             }
             budget.spend(1);
@@ -344,7 +348,7 @@ impl Store {
         invariant("a partition without topics counts no bytes", || {
             copy.topics.bytes == 0
         });
-        self.taken_over = self.taken_over.min(self.index.bytes());
+        self.raised_limit = self.raised_limit.min(self.index.bytes());
         self.index.note_numbers(partition);
         self.keys.forget(partition);
         if let Some(changed) = &mut self.index.changed {

@@ -88,7 +88,7 @@ impl Index {
         if topic.fingerprint != fingerprint {
             self.news.note(partition, name);
         }
-        if let Some((changed, before)) = self.changed.as_mut().zip(before) {
+        if let (Some(changed), Some(before)) = (&mut self.changed, before) {
             changed.note(partition, topic, before, was_void);
         }
         self.note_hidden(topic, hidden);
@@ -193,13 +193,14 @@ impl Index {
         topics: impl Iterator<Item = &'a Topic>,
     ) {
         let feeds: Vec<_> = rules.iter().filter(|it| it.is_feed).collect();
+        let is_below_feed = |rule: &TopicRule| {
+            feeds
+                .iter()
+                .any(|feed| rule.prefix.starts_with(&feed.prefix))
+        };
         let deciding: Vec<_> = rules
             .iter()
-            .filter(|rule| {
-                feeds
-                    .iter()
-                    .any(|feed| rule.prefix.starts_with(&feed.prefix))
-            })
+            .filter(|rule| is_below_feed(rule))
             .map(|rule| TopicRule {
                 is_feed: rule.is_feed,
                 ..TopicRule::new(&rule.prefix)
@@ -237,8 +238,8 @@ impl Index {
     /// The topic that has to make room next. If the topics of one restricted client use more than
     /// half of the memory `limit`, it is one of those.
     pub(super) fn victim(&self, limit: usize) -> Option<Victim> {
-        let greedy = self.shared.iter().find(|it| it.bytes() > limit / 2);
-        greedy.unwrap_or(&self.live).victim(limit)
+        let over_share = self.shared.iter().find(|it| it.bytes() > limit / 2);
+        over_share.unwrap_or(&self.live).victim(limit)
     }
 
     /// Removes a topic without leaving a tombstone. Returns the highest stamp that the topic has

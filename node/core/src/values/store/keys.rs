@@ -73,14 +73,13 @@ impl Keys {
     /// expired, `attempt` is stored as the first. A stored attempt stays the first even if its
     /// stamp is higher, because subscribers may already have its message.
     pub(super) fn admit(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Attempt {
-        let known = self
-            .get(partition, key)
-            .copied()
-            .filter(|it| !it.has_expired(attempt.at));
-        if known.is_none() {
-            self.note(partition, key, attempt);
+        if let Some(known) = self.get(partition, key)
+            && !known.has_expired(attempt.at)
+        {
+            return *known;
         }
-        known.unwrap_or(attempt)
+        self.note(partition, key, attempt);
+        attempt
     }
 
     /// Stores an attempt to publish under its idempotency key. If the key already has an attempt,
@@ -112,8 +111,8 @@ impl Keys {
         Noted { is_new, resend }
     }
 
-    /// Whether to merge another copy's key. An expired one that does not fit would go at once, but
-    /// a whole disk can be merged before that.
+    /// Whether to merge another copy's key. An expired key that does not fit is left out. It would
+    /// be removed soon anyway, but a whole disk can be merged before that happens.
     pub(super) fn has_room_for(
         &self,
         partition: PartitionId,
@@ -207,7 +206,7 @@ impl Keys {
     /// Forgets the oldest idempotency key, if it was stored at or before `until`. Returns `false`
     /// if there is no such key.
     fn forget_oldest(&mut self, until: Time) -> bool {
-        let Some(&(at, partition)) = self.oldest.first().filter(|it| it.0 <= until) else {
+        let Some(&(at, partition)) = self.oldest.first().filter(|(at, _)| *at <= until) else {
             return false;
         };
         self.oldest.pop_first();

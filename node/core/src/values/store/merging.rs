@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::batches::row_bytes;
-use super::fingerprints::{History, Kinship, Precedence};
+use super::fingerprints::{History, Lineage, Precedence};
 use super::keys::Attempt;
 use super::{PartitionCopy, Store, clock, has_expired, keep_in};
 use crate::mesh::Time;
@@ -22,9 +22,15 @@ use crate::wire::pubsub::Restored;
 use crate::wire::values::{Appended, Contents, FinishedIds, Id, Key, TopicEntries};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
-/// The messages that a merge has recognized as a publisher's resends. Maps the id of each resend to
-/// the stamp of the value that it overwrote, and to the original attempt.
-type Resends = BTreeMap<Id, (Stamp, Attempt)>;
+/// The messages that a merge has recognized as a publisher's resends, by the id of the resend.
+type Resends = BTreeMap<Id, Resend>;
+
+struct Resend {
+    /// The stamp of the value that the resend has overwritten.
+    displaced: Stamp,
+    /// The original attempt to publish the message.
+    first: Attempt,
+}
 
 pub(super) fn age_ms(since: Time, now: Time) -> u64 {
     clock(now).saturating_sub(since).as_millis() as u64
@@ -42,13 +48,16 @@ impl Store {
             return Contents::default();
         };
 
-        let keys = self.keys.of(partition).map(|(key, known)| Key {
-            key,
-            origin: known.id.0,
-            number: known.id.1,
-            stamp: known.stamp,
-            age_ms: age_ms(known.at, now),
-            follows: known.displaced,
+        let keys = self.keys.of(partition).map(|(key, known)| {
+            let (origin, number) = known.id;
+            Key {
+                key,
+                origin,
+                number,
+                stamp: known.stamp,
+                age_ms: age_ms(known.at, now),
+                follows: known.displaced,
+            }
         });
 
         let mut keys: Vec<Key> = keys.collect();
@@ -156,22 +165,22 @@ impl Store {
         let (resends, mut is_new) = self.merge_keys(partition, &other.keys, now);
         let copy = self.copies.get_or_default(partition);
         copy.forgotten = copy.forgotten.max(other.forgotten).max(other.converted);
-        let kinship = Kinship::of(&copy.ancestry, &other.ancestry.0, precedence);
+        let lineage = Lineage::of(&copy.ancestry, &other.ancestry.0, precedence);
         is_new |= copy.ancestry.merge(&other.ancestry.0);
 
         // Find the local topics with a message that has turned out to be a publisher's resend. They
         // are merged below even if `other` lacks them, so that the resend gets the stamp of its
         // original.
-        let is_hit = |it: &&Topic| it.all().any(|it| resends.contains_key(&it.id()));
-        let hit: Vec<TopicEntries> = copy
+        let has_resend = |topic: &&Topic| topic.all().any(|it| resends.contains_key(&it.id()));
+        let with_resends: Vec<TopicEntries> = copy
             .topics
             .values()
             .take_while(|_| !resends.is_empty())
-            .filter(is_hit)
+            .filter(has_resend)
             .map(|it| without_entries(&it.name))
             .collect();
-        for parts in listed.chain(hit.chunks(1)) {
-            is_new |= self.merge_listed(partition, parts, &resends, kinship, now);
+        for parts in listed.chain(with_resends.chunks(1)) {
+            is_new |= self.merge_listed(partition, parts, &resends, lineage, now);
         }
 
         let copy = self.copies.get_or_default(partition);
@@ -197,19 +206,19 @@ impl Store {
         partition: PartitionId,
         parts: &[TopicEntries],
         resends: &Resends,
-        kinship: Kinship,
+        lineage: Lineage,
         now: Time,
     ) -> bool {
         let copy = self.copies.get_or_default(partition);
-        let theirs = &parts[parts.len() - 1];
-        if let Some(last) = theirs.entries.last() {
+        let remote = &parts[parts.len() - 1];
+        if let Some(last) = remote.entries.last() {
             // Estimate the current time of the shared clock that stamps values: the value's
             // stamp plus its age. After a restart, the node has no other trace of that clock.
-            let age = nanos(Time::from_millis(theirs.silent_ms));
+            let age = nanos(Time::from_millis(remote.silent_ms));
             self.stamps.estimate(last.stamp.saturating_add(age), now);
         }
 
-        let rule = self.rules.rule_of(&theirs.name);
+        let rule = self.rules.rule_of(&remote.name);
         let keep_for = rule.and_then(|it| it.keep_for);
         let length = Length {
             keep: keep_in(rule),
@@ -217,22 +226,22 @@ impl Store {
         };
         let is_new = self
             .index
-            .change(partition, &mut copy.topics, &theirs.name, |topic| {
-                let shown = shown_resends(topic, theirs, resends);
+            .change(partition, &mut copy.topics, &remote.name, |topic| {
+                let shown = shown_resends(topic, remote, resends);
                 let own = History::of(topic);
                 let other = History::of_parts(parts);
                 let is_changed = merge_topic(topic, parts, resends, length, keep_for, now);
-                let first_attempt = |id: &Id| Some(resends.get(id)?.1.id);
-                topic.fingerprint = kinship.merged(&own, &other, topic, first_attempt);
+                let first_attempt = |id: &Id| Some(resends.get(id)?.first.id);
+                topic.fingerprint = lineage.merged(&own, &other, topic, first_attempt);
                 let undone = shown.into_iter().filter_map(|it| restored(topic, it?));
                 self.restored.extend(undone);
                 is_changed || topic.fingerprint != own.fingerprint
             });
-        copy.latest = copy.latest.max(theirs.forgotten);
+        copy.latest = copy.latest.max(remote.forgotten);
 
-        for entry in &theirs.entries {
+        for entry in &remote.entries {
             copy.latest = copy.latest.max(entry.stamp);
-            let at = since(theirs.silent_ms, now);
+            let at = since(remote.silent_ms, now);
             copy.numbers
                 .insert(entry.origin, 1..=entry.number.get(), at);
         }
@@ -242,7 +251,7 @@ impl Store {
     /// Merges another copy's idempotency keys. Returns the messages that turn out to be resends,
     /// and whether any key is new.
     fn merge_keys(&mut self, partition: PartitionId, keys: &[Key], now: Time) -> (Resends, bool) {
-        let mut resends = Vec::new();
+        let mut resends: Vec<(Attempt, u128)> = Vec::new();
         let mut is_new = false;
         for it in keys {
             let attempt = Attempt {
@@ -262,13 +271,14 @@ impl Store {
             resends.extend(noted.resend.map(|later| (later, it.key)));
         }
 
-        let first = |(attempt, key): (Attempt, u128)| {
-            Some((
-                attempt.id,
-                (attempt.displaced, *self.keys.get(partition, key)?),
-            ))
-        };
-        (resends.into_iter().filter_map(first).collect(), is_new)
+        let resends = resends.into_iter().filter_map(|(attempt, key)| {
+            let resend = Resend {
+                displaced: attempt.displaced,
+                first: *self.keys.get(partition, key)?,
+            };
+            Some((attempt.id, resend))
+        });
+        (resends.collect(), is_new)
     }
 
     /// Takes the next output that tells the router about a restored value: one that a publisher's
@@ -337,8 +347,8 @@ fn merge_topic(
 ) -> bool {
     let other = &parts[parts.len() - 1];
     let before: Vec<_> = topic.entries().iter().map(Entry::rank).collect();
-    let theirs = parts.iter().flat_map(|it| &it.entries).map(Entry::from);
-    let mut united: Vec<_> = topic.all().cloned().chain(theirs).collect();
+    let remote = parts.iter().flat_map(|it| &it.entries).map(Entry::from);
+    let mut united: Vec<_> = topic.all().cloned().chain(remote).collect();
     lower_resends(&mut united, resends);
     let is_later = other.forgotten > topic.forgotten;
     topic.forgotten = topic.forgotten.max(other.forgotten);
@@ -362,8 +372,10 @@ fn merge_topic(
 
     let last = topic.entries().back().map(Entry::id);
     let touched = since(other.silent_ms, now);
-    let is_replaced = last != before.last().map(|it| it.1) || last.is_none() && is_later;
-    if is_replaced && !(other.entries.is_empty() && other.forgotten == Stamp::ZERO) {
+    let previous_last = before.last().map(|(_, id)| *id);
+    let is_replaced = last != previous_last || (last.is_none() && is_later);
+    let other_knows_topic = !other.entries.is_empty() || other.forgotten != Stamp::ZERO;
+    if is_replaced && other_knows_topic {
         topic.touch(touched);
     }
     // If the other copy has the same value with a clearly lower age, adopt that age, because a
@@ -390,7 +402,7 @@ fn shown_resends(own: &Topic, other: &TopicEntries, resends: &Resends) -> [Optio
     let other = (other.entries.last()).map(|it| ((it.origin, it.number), it.stamp));
     [own, other].map(|last| {
         let (id, stamp) = last?;
-        let ids = [id, resends.get(&id)?.1.id];
+        let ids = [id, resends.get(&id)?.first.id];
         Some(Shown { stamp, ids })
     })
 }
@@ -420,10 +432,12 @@ fn lower_resends(entries: &mut [Entry], resends: &Resends) {
     let stamps: BTreeSet<_> = entries.iter().map(|it| it.stamp).collect();
     for entry in entries {
         match resends.get(&entry.id()) {
-            Some((displaced, first)) if *displaced > first.stamp && !stamps.contains(displaced) => {
+            Some(Resend { displaced, first })
+                if *displaced > first.stamp && !stamps.contains(displaced) =>
+            {
                 entry.stamp = entry.stamp.min(displaced.saturating_add(1));
             }
-            Some((_, first)) => {
+            Some(Resend { first, .. }) => {
                 (entry.origin, entry.number) = first.id;
                 entry.stamp = entry.stamp.min(first.stamp);
             }

@@ -28,7 +28,7 @@ pub(super) fn recognize<'a>(saved: &mut [StoredEntry], stored: impl Iterator<Ite
 
     let mut found = Vec::new();
     for (at, entry) in saved.iter().enumerate() {
-        let is_twin = |it: &&Entry| [it.origin, entry.origin].contains(&STAND_IN);
+        let is_twin = |other: &&Entry| other.origin == STAND_IN || entry.origin == STAND_IN;
         if !stored_ids.contains(&id_of(entry))
             && let Some(twins) = others.get_mut(&(time_of(entry), &entry.message[..]))
             && twins.front().is_some_and(is_twin)
@@ -82,10 +82,11 @@ fn set_stamp(entry: &mut StoredEntry, stamp: Stamp) {
 
 /// Whether a restore has given a message this id and this stamp.
 pub(super) fn is_restored(id: Id, stamp: Stamp) -> bool {
-    id == restored_id(stamp, id.1.get() >> UNIQUE_BITS)
+    let (_, number) = id;
+    id == restored_id(stamp, number.get() >> UNIQUE_BITS)
 }
 
-/// Like all made-up ids, it has an even number.
+/// The id of a restored message. Like all made-up ids, it has an even number.
 fn restored_id(stamp: Stamp, time: u64) -> Id {
     let unique = (stamp.get() << 1) % (1 << UNIQUE_BITS);
     (STAND_IN, MessageSeq::new(time << UNIQUE_BITS | unique))
@@ -94,7 +95,8 @@ fn restored_id(stamp: Stamp, time: u64) -> Id {
 /// When a message was first stored, in units of 8 ms.
 fn time_in(id: Id, stamp: Stamp) -> u64 {
     if is_restored(id, stamp) {
-        id.1.get() >> UNIQUE_BITS
+        let (_, number) = id;
+        number.get() >> UNIQUE_BITS
     } else {
         stamp.get() >> UNIQUE_BITS
     }

@@ -36,7 +36,7 @@ impl Store {
             .names
             .range::<[u8], _>((from, Bound::Unbounded))
             .map(|(name, partition)| (name, *partition));
-        names.take_while(move |it| it.0.starts_with(stem))
+        names.take_while(move |(name, _)| name.starts_with(stem))
     }
 
     /// The names of a partition's topics whose messages can match a prefix.

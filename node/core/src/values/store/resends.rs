@@ -66,10 +66,14 @@ impl Store {
         let Some(first) = self.keys.get(record.partition(), key) else {
             return record.header.is_resent().then_some(FirstAttempt::Outdated);
         };
-        let first = Some(first.id).filter(|it| *it != id_of(record))?;
-        let last = self.topic(name).and_then(|it| it.entries().back());
-        let current = last.filter(|it| it.id() == first);
-        Some(current.map_or(FirstAttempt::Outdated, |it| FirstAttempt::Current(it.stamp)))
+        if first.id == id_of(record) {
+            return None;
+        }
+
+        match self.topic(name).and_then(|it| it.entries().back()) {
+            Some(last) if last.id() == first.id => Some(FirstAttempt::Current(last.stamp)),
+            _ => Some(FirstAttempt::Outdated),
+        }
     }
 
     /// Whether a record has an idempotency key that the store does not know.

@@ -38,19 +38,22 @@ impl Store {
             .range((partition, 0)..=(partition, u128::MAX))
             .copied()
             .collect();
-        taken.iter().for_each(|it| _ = new.remove(it));
+        for key in &taken {
+            new.remove(key);
+        }
         let keys = taken.into_iter().filter_map(|(_, key)| {
-            let it = self.keys.get(partition, key)?;
+            let attempt = self.keys.get(partition, key)?;
+            let (origin, number) = attempt.id;
             Some(KeyRow {
                 partition,
                 key,
                 rank: Rank {
-                    stamp: it.stamp,
-                    origin: it.id.0.0,
-                    number: it.id.1,
+                    stamp: attempt.stamp,
+                    origin: origin.0,
+                    number,
                 },
-                at: before(clocks.elapsed, it.at, now),
-                follows: it.displaced,
+                at: before(clocks.elapsed, attempt.at, now),
+                follows: attempt.displaced,
             })
         });
         keys.collect()
@@ -104,7 +107,7 @@ impl Store {
         self.index.changed = changed;
         self.keys.new = new_keys;
         if let Some(arrived) = arrived {
-            self.merge_with(partition, arrived, Precedence::Theirs(None), now);
+            self.merge_with(partition, arrived, Precedence::Remote(None), now);
             let copy = self.copies.get_or_default(partition);
             copy.latest = copy.latest.max(latest);
         }
@@ -204,14 +207,10 @@ pub(in crate::values) fn topic_entries(
     rows: TopicRows,
     clocks: Clocks,
 ) -> TopicEntries {
-    let last = rows.entries.last().map(|it| &it.1);
-    let is_live = last.is_some_and(|entry| {
-        entry
-            .message
-            .as_ref()
-            .is_some_and(|it| !topic::is_deletion(it))
-    });
-    let (forgotten, touched_at) =
+    let last = rows.entries.last().map(|(_, row)| row);
+    let last_message = last.and_then(|row| row.message.as_ref());
+    let is_live = last_message.is_some_and(|it| !topic::is_deletion(it));
+    let (forgotten, (touched_running, touched_elapsed)) =
         last.map_or((Stamp::ZERO, (0, 0)), |it| (it.forgotten, it.touched_at));
     let fingerprint = Appended(last.map(|it| it.fingerprint).unwrap_or_default());
     let entries = rows.entries.into_iter().filter_map(|(rank, row)| {
@@ -226,9 +225,9 @@ pub(in crate::values) fn topic_entries(
     let mut topic = TopicEntries {
         name: name.to_vec(),
         silent_ms: if is_live {
-            clocks.elapsed.saturating_sub(touched_at.1)
+            clocks.elapsed.saturating_sub(touched_elapsed)
         } else {
-            clocks.running.saturating_sub(touched_at.0)
+            clocks.running.saturating_sub(touched_running)
         },
         forgotten,
         entries: entries.collect(),
@@ -246,9 +245,10 @@ fn contents(rows: PartitionRows, clocks: Clocks) -> Contents {
     let seen = rows.seen.unwrap_or_default();
     let highest = seen.ids.iter().filter_map(|row| {
         let age_ms = clocks.running.saturating_sub(row.used_at);
+        let &(_, last) = row.ranges.last()?;
         Some(FinishedIds::highest(
             Instance(row.origin),
-            MessageSeq::new(row.ranges.last()?.1),
+            MessageSeq::new(last),
             age_ms,
         ))
     });

@@ -7,7 +7,15 @@ use crate::pubsub::Orders;
 use crate::settings::TopicRule;
 use crate::values::budget::Budget;
 use crate::values::timers::RULE_GRACE;
-use crate::wire::PartitionSet;
+use crate::wire::{PartitionId, PartitionSet};
+
+/// A change of the topic rules that is not yet applied to all partitions.
+#[derive(Debug)]
+pub(super) struct RuleChange {
+    previous: Orders,
+    /// The partitions that may still store topics which have lost their rule.
+    remaining: Vec<PartitionId>,
+}
 
 impl Store {
     /// Sets the topic rules and the memory `limit` in bytes. Begins to erase the values of topics
@@ -16,7 +24,7 @@ impl Store {
         let mut new = Orders::default();
         new.set_rules(rules);
         self.limit = Some(limit);
-        self.taken_over = 0;
+        self.raised_limit = 0;
         if new.rules() != self.rules.rules() {
             while self.drop_next(now).is_some() {}
             self.replace_rules(new, now);
@@ -53,7 +61,10 @@ impl Store {
 
         let topics = self.copies.values().flat_map(|it| it.topics.values());
         self.index.set_feeds(self.rules.rules(), topics);
-        self.former = Some((before, dropped.iter().collect()));
+        self.rule_change = Some(RuleChange {
+            previous: before,
+            remaining: dropped.iter().collect(),
+        });
         let expires_at = self.rules.notifies_any().then_some(clock(now));
         for copy in self.copies.values_mut() {
             copy.expires_at = expires_at;
@@ -75,23 +86,25 @@ impl Store {
     /// Whether the last change of the topic rules has removed this topic's `keep`, so that its
     /// values are about to be erased.
     pub(super) fn has_lost_rule(&mut self, name: &[u8]) -> bool {
-        let former = self.former.as_mut();
-        former.is_some_and(|it| has_keep(&mut it.0, name)) && !has_keep(&mut self.rules, name)
+        let Some(change) = &mut self.rule_change else {
+            return false;
+        };
+        has_keep(&mut change.previous, name) && !has_keep(&mut self.rules, name)
     }
 
     /// In the next partition that a change of rules affects, erases the values of topics whose
     /// `keep` was removed. Returns the work done, as a number of topics, or `None` if no such
     /// partition is left.
     fn drop_next(&mut self, now: Time) -> Option<usize> {
-        self.former.take_if(|it| it.1.is_empty());
-        let partition = self.former.as_mut()?.1.pop()?;
+        self.rule_change.take_if(|it| it.remaining.is_empty());
+        let partition = self.rule_change.as_mut()?.remaining.pop()?;
         let work = self.work_in(partition);
         for name in self.names_in(partition, b"") {
             if self.has_lost_rule(&name) && self.has_value(&name) {
                 self.forget_topic(&name, now);
             }
         }
-        self.taken_over = self.taken_over.min(self.index.bytes());
+        self.raised_limit = self.raised_limit.min(self.index.bytes());
         Some(work)
     }
 

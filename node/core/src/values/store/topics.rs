@@ -64,7 +64,7 @@ impl Topics {
             chunk.shrink_to_fit();
         }
         if chunk.is_empty()
-            && let Some(key) = self.other(name).map(|it| it.0.clone())
+            && let Some(key) = self.other(name).map(|(key, _)| key.clone())
         {
             self.others.remove(&key);
         }
@@ -91,7 +91,7 @@ impl Topics {
         let later = self.others.range::<[u8], _>((Excluded(prefix), Unbounded));
         chunk[start..]
             .iter()
-            .chain(later.flat_map(|it| it.1))
+            .chain(later.flat_map(|(_, chunk)| chunk))
             .map(|it| &it.name)
             .take_while(move |it| it.starts_with(prefix))
     }
@@ -104,14 +104,16 @@ impl Topics {
     }
 
     fn chunk(&self, name: &[u8]) -> &[Topic] {
-        self.other(name).map_or(&self.first, |it| it.1)
+        self.other(name).map_or(&self.first, |(_, chunk)| chunk)
     }
 
     fn chunk_mut(&mut self, name: &[u8]) -> &mut Vec<Topic> {
         let mut before = self
             .others
             .range_mut::<[u8], _>((Unbounded, Included(name)));
-        before.next_back().map_or(&mut self.first, |it| it.1)
+        before
+            .next_back()
+            .map_or(&mut self.first, |(_, chunk)| chunk)
     }
 }
 

@@ -97,16 +97,16 @@ impl Registration {
 fn encode_serial<E: Encoder>(all: &[Registration], encoder: &mut E) -> Result<(), EncodeError> {
     let serial = (0_u32..)
         .zip(all)
-        .filter(|it| it.1.affinity == Affinity::Serial);
-    Trailing(serial.map(|it| it.0).collect::<Vec<_>>()).encode(encoder)
+        .filter(|(_, it)| it.affinity == Affinity::Serial);
+    Trailing(serial.map(|(position, _)| position).collect::<Vec<_>>()).encode(encoder)
 }
 
 fn decode_serial<D: Decoder>(all: &mut [Registration], decoder: &mut D) -> Result<(), DecodeError> {
     for position in Trailing::<u32>::decode(decoder)?.0 {
-        let registration = all.get_mut(position as usize);
-        registration
-            .ok_or(DecodeError::Other("no such registration"))?
-            .affinity = Affinity::Serial;
+        let Some(registration) = all.get_mut(position as usize) else {
+            return Err(DecodeError::Other("no such registration"));
+        };
+        registration.affinity = Affinity::Serial;
     }
     Ok(())
 }

@@ -31,7 +31,8 @@ impl Fingerprint {
     /// Adds `count` consecutive messages of one origin, from the id `first` on. A message's hash is
     /// the difference of two neighbouring hashes, so any count takes the same time.
     pub(crate) fn with(self, first: Id, count: u64) -> Self {
-        let start = mix(first.0.0).wrapping_add(first.1.get());
+        let (origin, number) = first;
+        let start = mix(origin.0).wrapping_add(number.get());
         let sum = mix(start.wrapping_add(count)).wrapping_sub(mix(start));
         Self(self.0.wrapping_add(sum))
     }
@@ -157,9 +158,11 @@ impl Ancestry {
         // Versions that this copy may have forgotten count as known if the other copy's newest
         // version is known, because an owner continues from the writes of earlier owners.
         let oldest = self.versions.get(MOST_VERSIONS - 1).map(|it| it.stamp);
-        let mut theirs = other.versions.iter();
-        theirs.next().is_none_or(|it| self.has(it))
-            && theirs.all(|it| self.has(it) || Some(it.stamp) < oldest)
+        let may_be_forgotten = |version: &Version| oldest.is_some_and(|it| version.stamp < it);
+        let Some((newest, older)) = other.versions.split_first() else {
+            return true;
+        };
+        self.has(newest) && older.iter().all(|it| self.has(it) || may_be_forgotten(it))
     }
 
     /// Hints that a version will be noted soon.

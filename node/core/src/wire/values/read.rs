@@ -98,12 +98,8 @@ impl CursorText {
         let words = [epoch, seen, mix(mix(mix(self.0) ^ epoch) ^ seen)];
         let mut text = [0; CURSOR_BYTES];
         let bytes = words.map(u64::to_be_bytes);
-        for (pair, byte) in text
-            .as_chunks_mut::<2>()
-            .0
-            .iter_mut()
-            .zip(bytes.as_flattened())
-        {
+        let (pairs, _) = text.as_chunks_mut::<2>();
+        for (pair, byte) in pairs.iter_mut().zip(bytes.as_flattened()) {
             let digit = |it: u8| b"0123456789abcdef"[usize::from(it)];
             pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
         }

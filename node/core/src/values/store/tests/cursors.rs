@@ -212,7 +212,7 @@ fn a_resend_of_a_message_that_an_absent_node_has_stored_alone_causes_no_gap() {
         };
         owner.merge(&replica);
         let copy = export(&owner.values);
-        (replica.values).merge_with(partition(), copy, Precedence::Theirs(None), NOW);
+        (replica.values).merge_with(partition(), copy, Precedence::Remote(None), NOW);
         for side in [&mut owner, &mut replica] {
             assert_eq!(side.read(&mut { behind }), (false, vec![2, 4]));
             assert_eq!(side.read(&mut { ahead }), (false, vec![4]));

@@ -59,7 +59,7 @@ fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Store; 3] {
             nodes[to] = meeting(keep, [&nodes[to], &nodes[from]]);
         } else if faults.evictions && random(10) == 0 {
             nodes[to].limit = Some(0);
-            nodes[to].taken_over = 0;
+            nodes[to].raised_limit = 0;
             nodes[to].enforce_limits(0, NOW);
             nodes[to].limit = Some(1 << 20);
         }
