@@ -314,7 +314,7 @@ fn the_programs_for_last_values_accept_any_number_of_frames() {
             sender.send_multipart(frames, 0).unwrap();
             assert_eq!(program.read_line(), state, "{frames:?}");
         }
-        let mut watcher = desk.python("docs/last-values.md", 3);
+        let mut watcher = desk.python("docs/last-values.md", 2);
         assert_eq!(watcher.read_line(), "complete: {b'STATE.a': [b'5 6']}");
         desk.through_restarts(|desk, word| {
             assert!(desk.zmesh(&format!("pub STATE.a {word} --ack")).is_some());
@@ -322,7 +322,7 @@ fn the_programs_for_last_values_accept_any_number_of_frames() {
             wait::until_true(&state, || program.lines().any(|it| it == state));
             for reader in [
                 desk.python("docs/last-values.md", 1),
-                desk.python("docs/last-values.md", 2),
+                desk.python("docs/messages.md", 0),
             ] {
                 assert_eq!(reader.read_line(), format!("[b'STATE.a', b'{word}']"));
             }
