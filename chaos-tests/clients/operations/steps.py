@@ -151,7 +151,7 @@ def new_host(site: Site) -> str:
 
 
 def retired_host(site: Site) -> str:
-    """docs/operations.md, "Add a host": the steps that remove one."""
+    """docs/operations.md, "Remove a host"."""
     node = site.nodes[0]
     jobs = until(f"a long job at {node.name}", lambda: _jobs_at(site, node))
     site.use_nodes(site.nodes[1:])
