@@ -232,26 +232,24 @@ impl Subscriptions {
         if !context.has_joined {
             return;
         }
-        let mut acked_version = self.interest.version();
+        let mut level = self.interest.version();
         let is_skipped =
             |it: &Remote| it.status().is_stalled && context.mesh.is_flapping(it.instance());
         let must_ack = |it: &&Remote| it.state().is_awaited() && !is_skipped(it);
         for peer in context.peers.members().filter(must_ack) {
             match peer.traffic.answers.acked() {
-                Some(acked) => acked_version = acked_version.min(acked),
+                Some(acked) => level = level.min(acked),
                 None => return,
             }
         }
-        if acked_version > self.interest.ready() {
+        if level > self.interest.ready() {
             context
                 .unknown_interest
-                .note_ready(&context.peers, acked_version, context.now);
+                .note_ready(&context.peers, level, context.now);
         }
-        for ready in self.interest.acked(acked_version) {
+        for ready in self.interest.acked(level) {
             if !is_reserved(&ready.prefix) {
-                context
-                    .unknown_interest
-                    .note_subscriber(acked_version, context.now);
+                context.unknown_interest.note_subscriber(level, context.now);
             }
 
             let took = context.now.saturating_sub(ready.since);

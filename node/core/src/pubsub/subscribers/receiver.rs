@@ -197,12 +197,8 @@ impl Receiver {
         } else {
             None
         };
-        if muted != self.muted
-            || self
-                .local_run
-                .as_ref()
-                .is_some_and(|it| it.stamped != stamped)
-        {
+        let run = self.local_run.as_ref();
+        if muted != self.muted || run.is_some_and(|run| run.stamped != stamped) {
             self.end_buffer(context, chunk);
             self.muted = muted;
         }
