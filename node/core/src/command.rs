@@ -311,7 +311,7 @@ fn connection(message: &Parts<'_>) -> Result<Command, Wrong> {
         (b"$zmesh.resume", Some(queue), 2) => Ok(Command::Resume { queue }),
         _ => Err(
             "the formats are [$zmesh.notices], [$zmesh.resume, queue] and [$zmesh.sync, id], with \
-             an id of at max 255 bytes"
+             an id of at most 255 bytes"
                 .into(),
         ),
     }
