@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::copies::Copies;
-use super::fetches::MOST_HURRIED;
+use super::fetches::MAX_HURRIED;
 use super::offers::Offers;
 use super::transfers::Purpose;
 use crate::mesh::Instance;
@@ -184,7 +184,7 @@ impl Answers {
             from,
             Message::Searched(term, prefix, without_matches.collect()),
         );
-        if found.len() <= MOST_HURRIED {
+        if found.len() <= MAX_HURRIED {
             self.hurry(context, from, &found);
         }
     }

@@ -18,10 +18,10 @@ use crate::wire::{PartitionId, PartitionSet, Term};
 
 /// A new owner asks peers whether their copies have topics with a reader's prefix. It remembers
 /// this many such prefixes for each peer.
-const MOST_SEARCHES: usize = 1024;
+const MAX_SEARCHES: usize = 1024;
 
 /// How often the wait before a refused claim is repeated may double: to about 3 s.
-const MOST_DOUBLINGS: u32 = 6;
+const MAX_DOUBLINGS: u32 = 6;
 
 /// The partitions that this node is about to own. A *claim* asks all peers to give them up and to
 /// send their copies.
@@ -291,7 +291,7 @@ impl Claims {
             match pending.without_matches.get(prefix) {
                 Some(Some(known)) => unknown.subtract(known),
                 None if pending.has_begun && !unknown.is_empty() => {
-                    if pending.without_matches.len() >= MOST_SEARCHES {
+                    if pending.without_matches.len() >= MAX_SEARCHES {
                         pending.without_matches.clear();
                     }
                     pending.without_matches.insert(prefix.to_vec(), None);
@@ -322,7 +322,7 @@ impl Claims {
     ) {
         if term == self.current
             && let Some(pending) = self.waiting.get_mut(&from)
-            && pending.without_matches.len() <= MOST_SEARCHES
+            && pending.without_matches.len() <= MAX_SEARCHES
         {
             pending
                 .without_matches
@@ -392,7 +392,7 @@ impl Claims {
             let is_complete = context.mine.is_subset(owned);
             self.retry_at = (!is_complete).then_some(context.now + REFUSED_CLAIM_RETRY_AFTER);
         } else if self.retry_at.is_none() && self.is_refused() {
-            let factor = 1 << self.early_retries.min(MOST_DOUBLINGS);
+            let factor = 1 << self.early_retries.min(MAX_DOUBLINGS);
             self.retry_at = Some(context.now + REFUSED_CLAIM_RETRY_AFTER * factor);
         }
     }

@@ -13,8 +13,8 @@ use crate::wire::values::{LastRecord, Message, Stamped};
 use crate::wire::{PartitionId, PartitionSet, StreamId, Term};
 
 /// The limits of one `Append` message to a replica: the number of records, and their bytes.
-const MOST_RECORDS: usize = 4096;
-const MOST_BYTES: usize = 256 << 10;
+const MAX_RECORDS: usize = 4096;
+const MAX_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(super) struct Context {
@@ -200,12 +200,12 @@ impl Context {
     pub(super) fn replicate(&mut self, to: Instance, record: Stamped) {
         let bytes = record.logged.record.body.len();
         if let Some(queued) = self.append_bytes.get_mut(&to)
-            && *queued < MOST_BYTES
+            && *queued < MAX_BYTES
         {
             *queued += bytes;
             let last = self.messages.get_mut(&to).and_then(VecDeque::back_mut);
             if let Some(Message::Append(all)) = last
-                && all.len() < MOST_RECORDS
+                && all.len() < MAX_RECORDS
             {
                 return all.push(record);
             }

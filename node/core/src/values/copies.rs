@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::context::Context;
 use super::log::{Added, Log, Mark};
 use super::ownership::{Ownership, Wakeups};
-use super::pieces::{Snapshot, Whole};
+use super::pieces::{ReceivedCopy, Snapshot};
 use super::replication::{Change, Replica};
 use super::stamping::Arrival;
 use super::store::{FirstAttempt, Precedence, Store};
@@ -466,31 +466,36 @@ impl Copies {
     }
 
     /// Whether a received copy's log is at least as recent as this node's log of that partition.
-    pub(super) fn is_outranked_by(&self, whole: &Whole) -> bool {
-        let known = self.log(whole.partition);
-        known.is_none_or(|log| log.rank() <= whole.rank())
+    pub(super) fn is_outranked_by(&self, received: &ReceivedCopy) -> bool {
+        let known = self.log(received.partition);
+        known.is_none_or(|log| log.rank() <= received.rank())
     }
 
     /// Merges a received copy's values into this node's copy, and returns whether that has changed
     /// them. With `takes_log`, the received log also replaces this node's log.
-    pub(super) fn merge(&mut self, context: &Context, whole: Whole, takes_log: bool) -> bool {
-        let partition = whole.partition;
+    pub(super) fn merge(
+        &mut self,
+        context: &Context,
+        received: ReceivedCopy,
+        takes_log: bool,
+    ) -> bool {
+        let partition = received.partition;
         let now = context.now;
         // As an owner that stays with its own log, ignore the unpublished records in the received
         // log. Their origins will resend them.
-        if !takes_log && !whole.is_replica {
-            return self.values.merge(partition, whole.contents, now);
+        if !takes_log && !received.is_replica {
+            return self.values.merge(partition, received.contents, now);
         }
 
         let End {
             term, last, stored, ..
-        } = whole.end;
-        let version = (last > stored).then(|| Version::new(whole.from, term, last));
+        } = received.end;
+        let version = (last > stored).then(|| Version::new(received.from, term, last));
         let precedence = Precedence::Remote(version);
         let is_changed = self
             .values
-            .merge_with(partition, whole.contents, precedence, now);
-        for Stamped { stamp, logged } in &whole.records {
+            .merge_with(partition, received.contents, precedence, now);
+        for Stamped { stamp, logged } in &received.records {
             if logged.first > stored {
                 self.values.store(&logged.record, *stamp, now);
             }
@@ -503,9 +508,9 @@ impl Copies {
             invariant("no copy replaces the log of an owner", || {
                 !self.owns(partition)
             });
-            let mut log = Log::of_copy(whole.records, whole.end);
-            log.owner = Some(whole.from);
-            log.is_replica = whole.is_replica;
+            let mut log = Log::of_copy(received.records, received.end);
+            log.owner = Some(received.from);
+            log.is_replica = received.is_replica;
             *self.logs.get_or_default(partition) = log;
             self.busy.insert(partition);
         }

@@ -1,7 +1,7 @@
 //! Passes the messages of other nodes to the parts of [`LastValues`].
 
 use super::LastValues;
-use super::pieces::Whole;
+use super::pieces::ReceivedCopy;
 use super::timers::OFFER_DELAY;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
@@ -151,11 +151,11 @@ impl LastValues {
         self.incoming.add(from, basis, piece, now);
         let Some(end) = end else { return };
 
-        let whole = self.incoming.finish(from, partition, end, offer, now);
-        let is_delta = whole.as_ref().is_some_and(|it| it.basis.is_some());
-        let whole = whole.filter(|it| self.has_basis(it));
+        let received = self.incoming.finish(from, partition, end, offer, now);
+        let is_delta = received.as_ref().is_some_and(|it| it.basis.is_some());
+        let received = received.filter(|it| self.has_basis(it));
         if is_delta && let Some(offer) = offer {
-            let is_equal = whole.is_some();
+            let is_equal = received.is_some();
             self.context.reply(
                 from,
                 Message::Compared {
@@ -166,8 +166,8 @@ impl LastValues {
             );
         }
 
-        if let Some(whole) = whole {
-            self.handle_copy(whole, offer);
+        if let Some(received) = received {
+            self.handle_copy(received, offer);
         } else if offer.is_none() {
             self.replicas
                 .handle_broken_copy(&mut self.context, from, partition);
@@ -176,39 +176,43 @@ impl LastValues {
 
     /// Whether this node already has the data that the sender has left out of a partition's copy,
     /// and has the memory for the rest.
-    fn has_basis(&self, whole: &Whole) -> bool {
+    fn has_basis(&self, received: &ReceivedCopy) -> bool {
         let copies = &self.copies;
         let now = self.context.now;
-        let has_omitted_data = match whole.basis {
+        let has_omitted_data = match received.basis {
             None => return true,
-            Some(Basis::Digest(digest)) => copies.values().has_digest(whole.partition, digest, now),
-            Some(Basis::Replica) => whole.is_replica && self.replicas.is_current(copies, whole),
+            Some(Basis::Digest(digest)) => {
+                copies.values().has_digest(received.partition, digest, now)
+            }
+            Some(Basis::Replica) => {
+                received.is_replica && self.replicas.is_current(copies, received)
+            }
             Some(Basis::Piece) => false,
         };
-        has_omitted_data && self.room.takes_delta(copies, whole)
+        has_omitted_data && self.room.takes_delta(copies, received)
     }
 
-    fn handle_copy(&mut self, mut whole: Whole, offer: Option<OfferSeq>) {
+    fn handle_copy(&mut self, mut received: ReceivedCopy, offer: Option<OfferSeq>) {
         let context = &mut self.context;
         let copies = &mut self.copies;
         let replicas = &mut self.replicas;
         let owner = &mut self.owner;
         let offers = &mut self.offers;
-        let partition = whole.partition;
-        self.claims.note_term(whole.end.term);
-        self.merges.count(context, &whole);
+        let partition = received.partition;
+        self.claims.note_term(received.end.term);
+        self.merges.count(context, &received);
 
         let is_claimed = self.claims.contains(partition);
         let wanted = offer.filter(|_| context.mine.contains(partition));
         let is_skipped = self
             .room
-            .skip(copies, &mut whole, wanted, context.awake_time());
+            .skip(copies, &mut received, wanted, context.awake_time());
         match offer {
             Some(offer) => {
                 let offer = (!is_skipped).then_some(offer);
-                owner.handle_offer(context, copies, replicas, offers, whole, offer);
+                owner.handle_offer(context, copies, replicas, offers, received, offer);
             }
-            None => replicas.handle_copy(context, copies, offers, whole, is_claimed),
+            None => replicas.handle_copy(context, copies, offers, received, is_claimed),
         }
     }
 

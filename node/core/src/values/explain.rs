@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::LastValues;
 use super::context::Context;
-use super::pieces::Whole;
+use super::pieces::ReceivedCopy;
 use crate::decisions::{Decisions, Wait};
 use crate::mesh::Instance;
 
@@ -20,13 +20,17 @@ struct Merged {
 }
 
 impl Merges {
-    pub(super) fn count(&mut self, context: &Context, whole: &Whole) {
+    pub(super) fn count(&mut self, context: &Context, received: &ReceivedCopy) {
         // The first write to a partition begins its replica with an empty copy.
-        if context.decisions.is_enabled() && !whole.contents.topics.is_empty() {
-            let role = if whole.is_replica { "replica" } else { "owner" };
-            let merged = self.0.entry((whole.from, role)).or_default();
+        if context.decisions.is_enabled() && !received.contents.topics.is_empty() {
+            let role = if received.is_replica {
+                "replica"
+            } else {
+                "owner"
+            };
+            let merged = self.0.entry((received.from, role)).or_default();
             merged.partitions += 1;
-            merged.topics += whole.contents.topics.len();
+            merged.topics += received.contents.topics.len();
         }
     }
 

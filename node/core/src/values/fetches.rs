@@ -16,16 +16,16 @@ use crate::wire::values::{Fetch, FetchKind, Page};
 
 /// How many requests for last values can wait for their partitions to become readable at this node.
 /// Requests beyond this limit get an empty page.
-const MOST_WAITING: usize = 1000;
+const MAX_WAITING: usize = 1000;
 
 /// How many requests for last values can be queued while the node pauses reading to serve other
 /// clients. Beyond this limit, the oldest request is answered at once.
-const MOST_READY: usize = 10_000;
+const MAX_READY: usize = 10_000;
 
 /// If a read waits for at most this many partitions that are moving to a new owner, their copies
 /// are sent before other copies. A larger read gets no priority, because it would delay small
 /// operations.
-pub(super) const MOST_HURRIED: usize = 256;
+pub(super) const MAX_HURRIED: usize = 256;
 
 /// The requests for last values that this node has not answered yet.
 ///
@@ -71,7 +71,7 @@ impl Fetches {
         claims: &mut Claims,
     ) {
         invariant("waiting fetches stay within their limit", || {
-            self.waiting.len() <= MOST_WAITING
+            self.waiting.len() <= MAX_WAITING
         });
         self.ready.extend(self.waiting.drain(..));
         self.serve(context, copies, claims);
@@ -92,7 +92,7 @@ impl Fetches {
 
     fn serve(&mut self, context: &mut Context, copies: &mut Copies, claims: &mut Claims) {
         while !self.ready.is_empty()
-            && (self.budget.allows(context.now) || self.ready.len() > MOST_READY)
+            && (self.budget.allows(context.now) || self.ready.len() > MAX_READY)
             && let Some((from, fetch)) = self.ready.pop_front()
         {
             self.answer(context, copies, claims, from, fetch);
@@ -123,7 +123,7 @@ impl Fetches {
         // Hold the request back while the requested values may still be moving to this node. If it
         // got an empty page instead, the reader would ask again and again.
         let waits = (wanted.is_empty() && may_get_others) || may_be_outdated;
-        if waits && self.waiting.len() < MOST_WAITING {
+        if waits && self.waiting.len() < MAX_WAITING {
             return self.waiting.push((from, fetch));
         }
 
@@ -173,7 +173,7 @@ fn readable(
     }
 
     let needed = moving.and(found);
-    if needed.len() <= MOST_HURRIED {
+    if needed.len() <= MAX_HURRIED {
         claims.hurry(context, needed.without(&owned).iter());
         for partition in needed.iter() {
             hurry_replica(context, copies.log(partition), partition);

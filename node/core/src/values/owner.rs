@@ -9,7 +9,7 @@ use super::context::Context;
 use super::copies::{Copies, ReplicaAck, Scope};
 use super::log::{Added, Log, Mark};
 use super::offers::Offers;
-use super::pieces::Whole;
+use super::pieces::ReceivedCopy;
 use super::refusals::Refusals;
 use super::replicas::Replicas;
 use super::replication::{Change, Replication};
@@ -424,11 +424,11 @@ impl Owner {
         copies: &mut Copies,
         replicas: &mut Replicas,
         offers: &mut Offers,
-        whole: Whole,
+        received: ReceivedCopy,
         offer: Option<OfferSeq>,
     ) {
-        let partition = whole.partition;
-        let from = whole.from;
+        let partition = received.partition;
+        let from = received.from;
         let is_owned = copies.owns(partition);
         if !is_owned && !context.mine.contains(partition) {
             return;
@@ -442,8 +442,8 @@ impl Owner {
             _ => false,
         };
         let is_first = copies.log(partition).is_none();
-        let takes_log = !is_owned && copies.is_outranked_by(&whole);
-        let is_changed = copies.merge(context, whole, takes_log);
+        let takes_log = !is_owned && copies.is_outranked_by(&received);
+        let is_changed = copies.merge(context, received, takes_log);
         offers.note_source(partition, from);
         if !is_owned {
             return;

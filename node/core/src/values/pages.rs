@@ -37,7 +37,7 @@ const PAGE_TOPICS: usize = 4096;
 
 /// The maximum number of topic stamps in a page. The frame that carries them has a size limit,
 /// while a page has whole partitions with any number of topics.
-const MOST_STAMPS: usize = 1 << 20;
+const MAX_STAMPS: usize = 1 << 20;
 
 /// Collects messages for a page.
 #[derive(Default)]
@@ -178,7 +178,7 @@ pub(super) fn read_page(
     let is_refresh = fetch.id.kind() == FetchKind::Refresh;
     let is_complete = context.mesh.is_complete(context.now);
     let mut builder = Builder {
-        most_stamps: if is_get { 0 } else { MOST_STAMPS },
+        most_stamps: if is_get { 0 } else { MAX_STAMPS },
         // Include deletions for existing subscribers. If data may be missing, include them for a
         // new subscriber, too: its node needs them to skip older messages.
         has_deletions: is_refresh || (!is_get && !is_complete),

@@ -18,7 +18,7 @@ use crate::wire::{PartitionId, PartitionSet};
 
 /// The most deleted, evicted or expired topics that an owner lists in one message to a peer with a
 /// parked copy.
-const MOST_TOPICS: usize = 1000;
+const MAX_TOPICS: usize = 1000;
 
 /// The partitions whose copies are parked.
 #[derive(Debug, Default)]
@@ -116,7 +116,7 @@ impl Endings {
             {
                 budget.spend(copies.values().topics_in(partition));
                 let ended = copies.values().ended_in(partition, context.now);
-                for topics in ended.chunks(MOST_TOPICS) {
+                for topics in ended.chunks(MAX_TOPICS) {
                     context.send(*to, Message::Overwritten(partition, topics.to_vec()));
                 }
             }

@@ -24,7 +24,7 @@ const HEAD_BYTES: usize = 256;
 
 /// A peer's copy of a partition, assembled from all its pieces.
 #[derive(Debug)]
-pub(super) struct Whole {
+pub(super) struct ReceivedCopy {
     pub(super) from: Instance,
     pub(super) partition: PartitionId,
     pub(super) contents: Contents,
@@ -36,7 +36,7 @@ pub(super) struct Whole {
     pub(super) basis: Option<Basis>,
 }
 
-impl Whole {
+impl ReceivedCopy {
     /// How recent the copy's log is, to compare with [`Log::rank`](super::log::Log::rank).
     pub(super) fn rank(&self) -> LogRank {
         LogRank {
@@ -204,7 +204,7 @@ impl Incoming {
         end: End,
         offer: Option<OfferSeq>,
         now: Time,
-    ) -> Option<Whole> {
+    ) -> Option<ReceivedCopy> {
         let Arriving {
             mut all,
             basis,
@@ -215,7 +215,7 @@ impl Incoming {
         for age in topic_ages.chain(keys.iter_mut().map(|it| &mut it.age_ms)) {
             *age = age.saturating_add(millis(now.saturating_sub(since)));
         }
-        is_sound(&all, &end).then_some(Whole {
+        is_sound(&all, &end).then_some(ReceivedCopy {
             from,
             partition,
             contents: all.contents,

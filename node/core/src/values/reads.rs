@@ -26,7 +26,7 @@ const SHORT_BYTES: usize = 4 << 10;
 const ITEM_BYTES: usize = CURSOR_BYTES + 6;
 
 /// How many reads of all nodes can wait at one owner. Further ones are repeated by their nodes.
-const MOST_WAITING: usize = 200_000;
+const MAX_WAITING: usize = 200_000;
 
 /// The reads from a cursor that this node holds back, by partition and topic.
 #[derive(Debug, Default)]
@@ -192,7 +192,7 @@ impl LastValues {
             Some(Found::Elsewhere)
         };
         let found = match found {
-            None if self.reads.count >= MOST_WAITING => Some(Found::Elsewhere),
+            None if self.reads.count >= MAX_WAITING => Some(Found::Elsewhere),
             found => found,
         };
 

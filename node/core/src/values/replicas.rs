@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::Context;
 use super::copies::Copies;
 use super::offers::Offers;
-use super::pieces::Whole;
+use super::pieces::ReceivedCopy;
 use crate::copies::SyncWaiters;
 use crate::mesh::Instance;
 use crate::wire::values::{Message, Stamped};
@@ -52,21 +52,21 @@ impl Replicas {
         context: &mut Context,
         copies: &mut Copies,
         offers: &mut Offers,
-        whole: Whole,
+        received: ReceivedCopy,
         is_claimed: bool,
     ) {
-        let from = whole.from;
-        let partition = whole.partition;
+        let from = received.from;
+        let partition = received.partition;
         // Refuse a copy with an old term, so that its sender stops acting as the owner. That is
         // needless if this node is claiming the partition, because the claim stops the sender
         // anyway.
-        let is_outdated = !is_claimed && copies.term(partition) > Some(whole.end.term);
+        let is_outdated = !is_claimed && copies.term(partition) > Some(received.end.term);
         if copies.owns(partition) || is_outdated {
             self.refuse(context, from, partition, superseded(copies, partition));
         } else {
-            let takes_log = !is_claimed || copies.is_outranked_by(&whole);
+            let takes_log = !is_claimed || copies.is_outranked_by(&received);
             let is_first = copies.log(partition).is_none();
-            copies.merge(context, whole, takes_log);
+            copies.merge(context, received, takes_log);
             offers.note_replica(partition, from, is_first, context.now);
             self.stream(from).refused.remove(&partition);
         }
@@ -75,15 +75,15 @@ impl Replicas {
     }
 
     /// Whether this replica has stored everything of a partition that the owner has sent before the
-    /// copy `whole`. Only then may that copy leave out unchanged topics.
-    pub(super) fn is_current(&self, copies: &Copies, whole: &Whole) -> bool {
-        let stream = self.receiving.get(&whole.from);
-        let end = &whole.end;
+    /// copy `received`. Only then may that copy leave out unchanged topics.
+    pub(super) fn is_current(&self, copies: &Copies, received: &ReceivedCopy) -> bool {
+        let stream = self.receiving.get(&received.from);
+        let end = &received.end;
         let log = copies
-            .log(whole.partition)
-            .filter(|it| it.is_replica_of(whole.from));
+            .log(received.partition)
+            .filter(|it| it.is_replica_of(received.from));
         log.is_some_and(|it| it.term == end.term && it.last == end.last)
-            && stream.is_some_and(|it| !it.refused.contains(&whole.partition))
+            && stream.is_some_and(|it| !it.refused.contains(&received.partition))
     }
 
     /// Refuses an owner's copy, and asks for a whole one. The copy was incomplete or invalid, or

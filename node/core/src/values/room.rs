@@ -11,7 +11,7 @@ use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
 use super::parked::Parked;
-use super::pieces::Whole;
+use super::pieces::ReceivedCopy;
 use super::timers::{ASK_SKIPPED_VALUES_EVERY, SKIPPED_VALUES_TIMEOUT};
 use super::topic::cost_of;
 use crate::mesh::{Awake, Coverage, Instance, Time};
@@ -116,9 +116,9 @@ impl Room {
     /// Whether this node can merge a copy that leaves out values which it should already have. The
     /// copy must fit into memory, and no earlier values of the partition may be missing for lack of
     /// memory.
-    pub(super) fn takes_delta(&self, copies: &Copies, whole: &Whole) -> bool {
-        let bytes: usize = whole.contents.topics.iter().map(cost_of).sum();
-        !self.skipped.contains_key(&whole.partition) && bytes <= self.free(copies, true)
+    pub(super) fn takes_delta(&self, copies: &Copies, received: &ReceivedCopy) -> bool {
+        let bytes: usize = received.contents.topics.iter().map(cost_of).sum();
+        !self.skipped.contains_key(&received.partition) && bytes <= self.free(copies, true)
     }
 
     /// Removes the values from a received copy if they do not fit into memory, and returns whether
@@ -127,7 +127,7 @@ impl Room {
     pub(super) fn skip(
         &mut self,
         copies: &mut Copies,
-        whole: &mut Whole,
+        received: &mut ReceivedCopy,
         offer: Option<OfferSeq>,
         awake: Awake,
     ) -> bool {
@@ -135,11 +135,11 @@ impl Room {
             return false;
         }
 
-        let partition = whole.partition;
-        let bytes: usize = whole.contents.topics.iter().map(cost_of).sum();
+        let partition = received.partition;
+        let bytes: usize = received.contents.topics.iter().map(cost_of).sum();
         let growth = bytes.saturating_sub(copies.values().bytes_in(partition));
-        let fits = growth <= self.free(copies, whole.is_replica);
-        let source = (partition, whole.from);
+        let fits = growth <= self.free(copies, received.is_replica);
+        let source = (partition, received.from);
         if fits && let Some(offer) = offer {
             if self.merged.is_empty() {
                 self.merged_until = awake + SKIPPED_VALUES_TIMEOUT;
@@ -148,7 +148,7 @@ impl Room {
         }
 
         if !fits {
-            whole.contents = Contents::default();
+            received.contents = Contents::default();
             // If this is a resend of a copy that was already merged, do not note its values as
             // missing. They have since been overwritten or evicted, so readers would wait for them
             // in vain.
@@ -159,17 +159,18 @@ impl Room {
             skipped.bytes = bytes;
             skipped.at = awake;
             skipped.has_fitted = false;
-            skipped.from = Some(whole.from);
-            if !whole.is_replica {
-                skipped.holders.insert(whole.from);
+            skipped.from = Some(received.from);
+            if !received.is_replica {
+                skipped.holders.insert(received.from);
             }
         } else if let Some(skipped) = self.skipped.get_mut(&partition) {
             // Note whether this copy brings the values that did not fit into memory earlier. At an
             // owner, a smaller copy from a different peer does not count, because that peer may
             // lack those values, too.
-            skipped.has_fitted |=
-                whole.is_replica || bytes >= skipped.bytes || skipped.from == Some(whole.from);
-            skipped.holders.remove(&whole.from);
+            skipped.has_fitted |= received.is_replica
+                || bytes >= skipped.bytes
+                || skipped.from == Some(received.from);
+            skipped.holders.remove(&received.from);
             if skipped.is_merged() {
                 self.skipped.remove(&partition);
             }
@@ -242,7 +243,7 @@ mod tests {
     use crate::wire::values::{End, TopicEntries};
     use crate::wire::{LogSeq, Stamp, Term};
 
-    fn offer(from: u64) -> Whole {
+    fn offer(from: u64) -> ReceivedCopy {
         let topic = TopicEntries {
             name: b"a".to_vec(),
             silent_ms: 0,
@@ -250,7 +251,7 @@ mod tests {
             entries: Vec::new(),
             fingerprint: Default::default(),
         };
-        Whole {
+        ReceivedCopy {
             from: Instance(from),
             partition: PartitionId::new(7),
             contents: Contents {

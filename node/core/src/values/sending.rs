@@ -9,7 +9,7 @@ use crate::wire::{OfferSeq, PartitionId, PartitionSet, SyncSeq};
 
 /// A partition's copy below this size is sent whole, without first sending a digest to see whether
 /// the peer already has it. The saving would not be worth the risk of another round trip.
-const LEAST_COMPARED_BYTES: usize = 1 << 10;
+const MIN_COMPARED_BYTES: usize = 1 << 10;
 
 impl LastValues {
     /// Sends pieces of the queued copies while each peer's window has room. Then tells new owners
@@ -101,12 +101,12 @@ impl LastValues {
     fn snapshot(&mut self, to: Instance, purpose: Purpose, transfer: &Transfer) -> Snapshot {
         let partition = purpose.partition();
         let (offer, min_digest_bytes) = match purpose {
-            Purpose::Offer(_) => (Some(self.offers.open(partition, to)), LEAST_COMPARED_BYTES),
+            Purpose::Offer(_) => (Some(self.offers.open(partition, to)), MIN_COMPARED_BYTES),
             // Reads or writes wait for this copy, so send a digest in its place only if it is
             // large. If the digest did not match, the replica would also refuse all records sent
             // after it.
             Purpose::Replica(_) if transfer.is_hurried => (None, PIECE_BYTES),
-            Purpose::Replica(_) => (None, LEAST_COMPARED_BYTES),
+            Purpose::Replica(_) => (None, MIN_COMPARED_BYTES),
         };
 
         let sends_digest = !transfer.differs

@@ -24,7 +24,7 @@ use crate::wire::values::{Id, Record};
 
 /// To check whether a delayed write would replace a newer value, at most this many unpublished
 /// messages are searched. If there are more, the write fails, which is always safe.
-const MOST_SEARCHED: u32 = 1024;
+const MAX_SEARCHED: u32 = 1024;
 
 /// A record that has reached its owner.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl Arrival {
             return (record, stamp);
         };
 
-        let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
+        let (last, id) = last_since(entered, name, log, MAX_SEARCHED).max(values.last_of(name));
         // Fail this delayed write if it would replace a newer value. A value that the same origin
         // has sent earlier never counts as newer, even if an owner has raised its stamp.
         let is_earlier = id.is_some_and(|(origin, number)| {

@@ -24,7 +24,7 @@ pub(super) const TOPIC_BYTES: usize = 256;
 
 /// The most overwritten messages that a topic retains. A merge restores them if the messages that
 /// overwrote them turn out to be a publisher's resends.
-pub(super) const MOST_HIDDEN: usize = 16;
+pub(super) const MAX_HIDDEN: usize = 16;
 
 /// When another node's copy of a partition arrives in pieces, messages above this size are copied
 /// out of the read buffer at once. Only the shorter ones are left to copy when all pieces are
@@ -278,7 +278,7 @@ impl Topic {
         // entries too, so that the next copy for the replica includes the corrected entry. The
         // replica may still have it with the higher stamp.
         if rank(&mut entries) {
-            length.hidden = MOST_HIDDEN;
+            length.hidden = MAX_HIDDEN;
         }
         if entries.last().is_some_and(|it| it.stamp < self.forgotten) {
             entries.clear();

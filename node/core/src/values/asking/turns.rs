@@ -13,7 +13,7 @@ use crate::wire::values::{FetchId, Page};
 const FIRST_PAGE_BYTES: usize = 2 << 20;
 
 /// The least assumed size of a page. Large pages can follow small ones without warning.
-const LEAST_PAGE_BYTES: usize = 64 << 10;
+const MIN_PAGE_BYTES: usize = 64 << 10;
 
 /// The recent requests for pages that are not answered yet, also those of gets that have ended.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl Turns {
             return true;
         };
         let page_bytes = match fetches.answered_at {
-            Some(_) => fetches.page_bytes.max(LEAST_PAGE_BYTES),
+            Some(_) => fetches.page_bytes.max(MIN_PAGE_BYTES),
             None => FIRST_PAGE_BYTES,
         };
         let share = context.budgets().page_bytes() / (context.mesh().live().len() + 1);

@@ -24,12 +24,12 @@ use crate::wire::PartitionId;
 use crate::wire::values::Record;
 
 /// The tombstones of deleted, evicted and expired topics get memory in addition to `kept-size`:
-/// that size divided by this number, but at least [`LEAST_BYTES`].
+/// that size divided by this number, but at least [`MIN_BYTES`].
 const HISTORY_SHARE: usize = 4;
-const LEAST_BYTES: usize = 1 << 20;
+const MIN_BYTES: usize = 1 << 20;
 
 /// A partition remembers the highest stored sequence number of at most this many origins.
-const MOST_ORIGINS: usize = 1024;
+const MAX_ORIGINS: usize = 1024;
 
 /// The tombstones that were dropped early, to stay within their memory.
 #[derive(Debug, Default)]
@@ -187,7 +187,7 @@ impl Store {
     }
 
     fn history_limit(&self) -> usize {
-        (self.limit.unwrap_or(usize::MAX) / HISTORY_SHARE).max(LEAST_BYTES)
+        (self.limit.unwrap_or(usize::MAX) / HISTORY_SHARE).max(MIN_BYTES)
     }
 
     /// Forgets the oldest tombstones of topics while they exceed their memory limit. Tombstones may
@@ -333,7 +333,7 @@ impl Store {
             return 0;
         };
         numbers.forget_until_except(clock(now) - listed_for, |it| !is_long_gone(it));
-        numbers.forget_oldest(numbers.len().saturating_sub(MOST_ORIGINS));
+        numbers.forget_oldest(numbers.len().saturating_sub(MAX_ORIGINS));
         numbers.len()
     }
 

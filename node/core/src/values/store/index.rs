@@ -12,7 +12,7 @@ use crate::pubsub::Orders;
 use crate::settings::{Shares, TopicRule};
 use crate::values::clock::nanos;
 use crate::values::timers::EVICTION_ORDER_PRECISION;
-use crate::values::topic::{MOST_HIDDEN, Topic};
+use crate::values::topic::{MAX_HIDDEN, Topic};
 use crate::wire::{PartitionId, Stamp};
 
 /// The memory limit for the overwritten messages that all topics together retain, so that a merge
@@ -147,7 +147,7 @@ impl Index {
     /// 0 if `is_needed` is false, or if such messages of all topics have reached [`HIDDEN_BYTES`].
     pub(super) fn most_overwritten(&self, is_needed: bool) -> usize {
         if is_needed && self.hidden_bytes < HIDDEN_BYTES {
-            MOST_HIDDEN
+            MAX_HIDDEN
         } else {
             0
         }

@@ -17,7 +17,7 @@ use crate::mesh::Time;
 use crate::output::{Inner, Output};
 use crate::values::clock::nanos;
 use crate::values::timers::AGE_ERROR;
-use crate::values::topic::{self, Entry, Length, MOST_HIDDEN, Topic};
+use crate::values::topic::{self, Entry, Length, MAX_HIDDEN, Topic};
 use crate::wire::pubsub::Restored;
 use crate::wire::values::{Appended, Contents, FinishedIds, Id, Key, TopicEntries};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
@@ -367,7 +367,7 @@ fn merge_topic(
     length.hidden = length
         .hidden
         .max(topic.hidden())
-        .max(hidden.min(MOST_HIDDEN));
+        .max(hidden.min(MAX_HIDDEN));
     topic.set(united, length);
 
     let last = topic.entries().back().map(Entry::id);

@@ -6,7 +6,7 @@ use crate::values::topic::Topic;
 use crate::wire::PartitionId;
 
 /// The topics of a larger partition are not prefetched, because a record may need only one of them.
-const MOST_TOPICS: usize = 6;
+const MAX_TOPICS: usize = 6;
 
 impl Store {
     pub(in crate::values) fn prefetch_copy(&self, partition: PartitionId) {
@@ -29,7 +29,7 @@ impl Store {
 
     fn few_topics(&self, partition: PartitionId) -> impl Iterator<Item = &Topic> {
         let topics = self.copies.get(&partition).map(|it| &it.topics);
-        let few = topics.filter(|it| it.len() <= MOST_TOPICS);
+        let few = topics.filter(|it| it.len() <= MAX_TOPICS);
         few.into_iter().flat_map(|it| it.values())
     }
 }

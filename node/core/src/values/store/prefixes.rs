@@ -13,7 +13,7 @@ const NAMES_PER_TOPIC: usize = 32;
 
 /// The search for the partitions that have topics with a prefix scans at most this many topic
 /// names. Beyond that, it assumes that all partitions match, as most of them will.
-const MOST_LISTED: usize = 32_768;
+const MAX_LISTED: usize = 32_768;
 
 impl Store {
     /// Iterates over the topics whose messages can match `prefix`, in the order of their names,
@@ -73,7 +73,7 @@ impl Store {
         let mut listed = 0;
         for (_, partition) in names
             .by_ref()
-            .take(MOST_LISTED.min(among.len() * NAMES_PER_TOPIC))
+            .take(MAX_LISTED.min(among.len() * NAMES_PER_TOPIC))
         {
             if among.contains(*partition) {
                 found.insert(*partition);

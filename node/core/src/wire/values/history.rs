@@ -13,7 +13,7 @@ use crate::wire::{LogSeq, Stamp, Term};
 
 /// A partition remembers the writes of this many owners. If a copy from before all of them returns,
 /// followers can get a gap without having missed a message.
-const MOST_VERSIONS: usize = 8;
+const MAX_VERSIONS: usize = 8;
 
 /// Identifies a set of messages, by the sum of the hashes of their ids. A topic has the fingerprint
 /// of all messages that it has ever had. Subtracting its newest messages gives its earlier
@@ -140,7 +140,7 @@ impl Ancestry {
         }
         self.versions
             .sort_by_key(|it| std::cmp::Reverse((it.stamp, it.writer)));
-        self.versions.truncate(MOST_VERSIONS);
+        self.versions.truncate(MAX_VERSIONS);
     }
 
     /// Adds the ancestry of a merged copy. Returns whether that has brought a later epoch or write.
@@ -157,7 +157,7 @@ impl Ancestry {
     pub(crate) fn covers(&self, other: &Self) -> bool {
         // Versions that this copy may have forgotten count as known if the other copy's newest
         // version is known, because an owner continues from the writes of earlier owners.
-        let oldest = self.versions.get(MOST_VERSIONS - 1).map(|it| it.stamp);
+        let oldest = self.versions.get(MAX_VERSIONS - 1).map(|it| it.stamp);
         let may_be_forgotten = |version: &Version| oldest.is_some_and(|it| version.stamp < it);
         let Some((newest, older)) = other.versions.split_first() else {
             return true;
