@@ -52,7 +52,7 @@ impl Core {
                         let Patterns { router, queues, .. } = &mut self.base.patterns;
                         match messages.first().and_then(|it| it.receipt) {
                             Some(receipt) if router.in_flight().is_patient(receipt) => {
-                                queues.handle_patient(messages, self.base.context.now);
+                                queues.handle_from_outbox(messages, self.base.context.now);
                             }
                             _ => queues.handle_grouped(messages, self.base.context.now),
                         }

@@ -41,7 +41,7 @@ pub(crate) struct Peer {
     /// no link has come up since.
     is_revived: bool,
     pending_ack: PendingAck,
-    times_up: u64,
+    link_up_count: u64,
     given: Amount,
     liveness: Liveness,
     is_member: bool,
@@ -61,7 +61,7 @@ impl Peer {
             was_unreachable: false,
             is_revived: false,
             pending_ack: PendingAck::default(),
-            times_up: 0,
+            link_up_count: 0,
             given: Amount::default(),
             liveness: Liveness::new(now),
             is_member: false,
@@ -101,8 +101,8 @@ impl Peer {
     }
 
     /// How many times this node has established its outgoing link to the peer.
-    pub(crate) fn times_up(&self) -> u64 {
-        self.times_up
+    pub(crate) fn link_up_count(&self) -> u64 {
+        self.link_up_count
     }
 
     /// The number and bytes of the requests, replies and tasks that this node has sent to the peer
@@ -211,7 +211,7 @@ impl Peer {
     /// Resumes the session over a new link that this node has dialed to the peer, and restarts the
     /// session's timeouts.
     pub(crate) fn handle_link_up(&mut self, now: Awake) {
-        self.times_up += 1;
+        self.link_up_count += 1;
         self.liveness.restart(now);
         self.session.link_up();
     }
@@ -347,7 +347,7 @@ impl Peer {
     }
 
     /// How soon this node must send the peer an ack; `None` if there is nothing to ack.
-    pub(crate) fn owed_ack(&self) -> Option<Urgency> {
+    pub(crate) fn pending_ack_urgency(&self) -> Option<Urgency> {
         self.pending_ack
             .urgency()
             .filter(|_| self.state.is_accepted())

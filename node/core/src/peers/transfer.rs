@@ -116,7 +116,7 @@ impl Sessions {
     /// whenever the ack becomes more urgent.
     pub fn reply_urgency(&self, peer: Instance) -> Urgency {
         self.by_instance(peer)
-            .and_then(Peer::owed_ack)
+            .and_then(Peer::pending_ack_urgency)
             .unwrap_or_default()
     }
 

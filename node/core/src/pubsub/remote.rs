@@ -205,7 +205,7 @@ impl Remote {
     /// `version` of this node's subscriptions, and this node has acked them all.
     pub(crate) fn is_flushed(&self, sessions: &Sessions, version: u64) -> bool {
         let peer = sessions.by_instance(self.instance());
-        self.traffic.flush.is_confirmed(version) && peer.is_none_or(|it| it.owed_ack().is_none())
+        self.traffic.flush.is_confirmed(version) && peer.is_none_or(|it| it.pending_ack_urgency().is_none())
     }
 
     /// The reason under which messages for this peer are counted as dropped once its session has
@@ -324,7 +324,7 @@ impl Remote {
             bytes: self.traffic.queued_total.bytes + peer.given().bytes,
             pending_bytes: self.traffic.outgoing.bytes(),
             prefixes: self.traffic.interest.prefixes().len(),
-            sessions: peer.times_up(),
+            sessions: peer.link_up_count(),
         })
     }
 

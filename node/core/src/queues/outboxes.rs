@@ -114,7 +114,7 @@ impl Queues {
 
     /// Adds messages from an edge's outbox to their groups. Unlike with [`Self::handle_grouped`], a
     /// full group does not drop them: they wait for room.
-    pub(crate) fn handle_patient(&mut self, messages: &[Grouped], now: Time) {
+    pub(crate) fn handle_from_outbox(&mut self, messages: &[Grouped], now: Time) {
         self.enter(now);
         let waits_for_room = true;
         self.pushes

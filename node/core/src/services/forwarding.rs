@@ -167,12 +167,12 @@ impl Services {
     }
 
     /// At an edge that cannot ask its hub: lets a get of `prefix` return only the topic of exactly
-    /// that name, and fail if there is none. This holds until [`Services::end_doubts`] is called.
-    pub(crate) fn doubt_get(&mut self, prefix: Bytes) {
+    /// that name, and fail if there is none. This holds until [`Services::lift_get_restrictions`] is called.
+    pub(crate) fn restrict_get(&mut self, prefix: Bytes) {
         self.gets.doubted.insert(prefix);
     }
 
-    pub(crate) fn end_doubts(&mut self) {
+    pub(crate) fn lift_get_restrictions(&mut self) {
         self.gets.doubted.clear();
     }
 

@@ -127,7 +127,7 @@ impl Edge {
                 ..*messages
             },
         );
-        context.base.patterns.services.end_doubts();
+        context.base.patterns.services.lift_get_restrictions();
         true
     }
 
@@ -156,7 +156,7 @@ impl Edge {
             self.rules.local().covers(&prefix)
         };
         if !is_at_edge && !has_evicted && self.keeper.may_have_written(&prefix, &self.sessions) {
-            context.base.patterns.services.doubt_get(prefix);
+            context.base.patterns.services.restrict_get(prefix);
             return false;
         }
 
