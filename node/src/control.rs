@@ -93,8 +93,8 @@ pub(crate) async fn follow_membership(
         let old = Arc::clone(&views.borrow());
         let changed = old.ring_hash != membership.view_hash;
         let before = Arc::clone(&old);
-        let made = tokio::task::spawn_blocking(move || before.next(membership)).await;
-        let Ok(view) = made else { return };
+        let computed = tokio::task::spawn_blocking(move || before.next(membership)).await;
+        let Ok(view) = computed else { return };
         if changed {
             report_view_change(&events, &old, &view, me);
         }

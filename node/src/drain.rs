@@ -20,10 +20,10 @@ use crate::gossip::view::View;
 use crate::report::current as report;
 
 /// How often the log reports what a drain waits for.
-const LOG_EVERY: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A follower (a program that polls the drain's progress) asks again within this time.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks a node to stop.
 #[derive(Clone, Debug)]
@@ -53,9 +53,9 @@ struct Progress {
     /// The final report.
     outcome: Option<Arc<report::Drain>>,
     /// The node is about to exit, so nobody needs to wait for a report.
-    over: bool,
+    is_over: bool,
     /// Number of requests that wait for the final report.
-    held: usize,
+    waiters: usize,
     /// How many followers got an interim report and have not asked again, and when the last such
     /// report was sent.
     following: usize,
@@ -65,8 +65,11 @@ struct Progress {
 impl Progress {
     /// Whether no follower needs the client port at the moment.
     fn may_close_port(&self) -> bool {
-        let is_due = self.reported_at.is_some_and(|at| at.elapsed() < ASK_AGAIN);
-        self.outcome.is_none() && (self.following == 0 || !is_due)
+        let has_just_reported = self
+            .reported_at
+            .is_some_and(|at| at.elapsed() < FOLLOWER_TIMEOUT);
+        let expects_follower = self.following > 0 && has_just_reported;
+        self.outcome.is_none() && !expects_follower
     }
 }
 
@@ -122,22 +125,23 @@ impl Drain {
     /// that they get the final report.
     pub(crate) async fn end(&self) {
         let reported_at = self.progress.borrow().reported_at;
-        let patience = reported_at.map(|at| ASK_AGAIN.saturating_sub(at.elapsed()));
-        let all = self.until(|progress| progress.following + progress.held == 0);
+        let grace = reported_at.map(|at| FOLLOWER_TIMEOUT.saturating_sub(at.elapsed()));
+        let all = self.wait_until(|progress| progress.following + progress.waiters == 0);
         // A follower that has not asked again by then will not do so.
-        let _ = tokio::time::timeout(patience.unwrap_or_default(), all).await;
-        self.progress.send_modify(|progress| progress.over = true);
+        let _ = tokio::time::timeout(grace.unwrap_or_default(), all).await;
+        self.progress
+            .send_modify(|progress| progress.is_over = true);
     }
 
     /// Waits for [`Drain::end`].
     pub(crate) async fn ended(&self) {
-        self.until(|progress| progress.over).await;
+        self.wait_until(|progress| progress.is_over).await;
     }
 
-    async fn until(&self, holds: impl FnMut(&Progress) -> bool) {
+    async fn wait_until(&self, condition: impl FnMut(&Progress) -> bool) {
         let mut progress = self.progress.subscribe();
         // This cannot fail, because `self` owns the sender.
-        let _ = progress.wait_for(holds).await;
+        let _ = progress.wait_for(condition).await;
     }
 
     /// The progress of the drain. Waits up to `wait` for the final report. `None` if the data
@@ -149,15 +153,15 @@ impl Drain {
     ) -> Option<report::Drain> {
         self.progress
             .send_modify(|progress| progress.following = progress.following.saturating_sub(1));
-        let held = Held::count(&self.progress);
+        let waiter = Waiter::count(&self.progress);
         if !wait.is_zero() && self.progress.borrow().may_close_port() {
             self.data.ask(|driver| driver.expect_follower(false)).await;
         }
 
-        let outcome = self.until(|progress| progress.outcome.is_some() || progress.over);
+        let outcome = self.wait_until(|progress| progress.outcome.is_some() || progress.is_over);
         let _ = tokio::time::timeout(wait, outcome).await;
         self.open_port().await;
-        drop(held);
+        drop(waiter);
 
         let outcome = self.progress.borrow().outcome.clone();
         if let Some(outcome) = outcome {
@@ -176,13 +180,13 @@ impl Drain {
     async fn open_port(&self) {
         if let Some(mut port) = self.data.ask(|driver| driver.expect_follower(true)).await {
             // The data thread logs why it cannot listen.
-            let _ = tokio::time::timeout(ASK_AGAIN, port.wait_for(|is_open| *is_open)).await;
+            let _ = tokio::time::timeout(FOLLOWER_TIMEOUT, port.wait_for(|is_open| *is_open)).await;
         }
     }
 
     /// Lets the client port close, if the followers have stopped asking.
     async fn release_port(&self) {
-        if self.progress.borrow().may_close_port() && self.progress.borrow().held == 0 {
+        if self.progress.borrow().may_close_port() && self.progress.borrow().waiters == 0 {
             self.data.ask(|driver| driver.expect_follower(false)).await;
         }
     }
@@ -263,12 +267,12 @@ impl Drain {
         };
 
         let mut logged_at = Instant::now();
-        while tokio::time::timeout(ASK_AGAIN, drained.notified())
+        while tokio::time::timeout(FOLLOWER_TIMEOUT, drained.notified())
             .await
             .is_err()
         {
             self.release_port().await;
-            if logged_at.elapsed() >= LOG_EVERY {
+            if logged_at.elapsed() >= LOG_INTERVAL {
                 logged_at = Instant::now();
                 self.log_progress().await;
             }
@@ -323,17 +327,17 @@ impl Drain {
 }
 
 /// Counts a request that waits for the final report, until it is answered or cancelled.
-struct Held<'a>(&'a watch::Sender<Progress>);
+struct Waiter<'a>(&'a watch::Sender<Progress>);
 
-impl<'a> Held<'a> {
+impl<'a> Waiter<'a> {
     fn count(progress: &'a watch::Sender<Progress>) -> Self {
-        progress.send_modify(|progress| progress.held += 1);
+        progress.send_modify(|progress| progress.waiters += 1);
         Self(progress)
     }
 }
 
-impl Drop for Held<'_> {
+impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.0.send_modify(|progress| progress.held -= 1);
+        self.0.send_modify(|progress| progress.waiters -= 1);
     }
 }

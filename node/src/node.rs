@@ -27,7 +27,7 @@ use self::addresses::Addresses;
 use self::latch::Latch;
 use self::memory::log_memory;
 use self::ports::{bind, bind_endpoints, log_access, supported};
-use self::reload::Asked;
+use self::reload::ReloadRequest;
 pub use self::reload::{Reload, ReloadHandle};
 use crate::auth::Guard;
 use crate::config::Config;
@@ -121,8 +121,11 @@ impl Node {
         let client_port = clients.local_addr()?.port();
         let ports = config.advertise_ports;
         let link_port = links.local_addr()?.port();
-        let client = format!("{host}:{}", ports.map_or(client_port, |it| it[0]));
-        let link = format!("{host}:{}", ports.map_or(link_port, |it| it[2]));
+        let client = format!(
+            "{host}:{}",
+            ports.map_or(client_port, |[client, _, _]| client)
+        );
+        let link = format!("{host}:{}", ports.map_or(link_port, |[_, _, link]| link));
         let metrics = Metrics::new(&config.cluster, &config.name, env!("CARGO_PKG_VERSION"))?;
         let (events, for_clients) = Events::new(&config.name, metrics.clone());
         let (guard, guards) = watch::channel(Arc::new(Guard::new(config.security.clone())));
@@ -134,7 +137,7 @@ impl Node {
             port: config.gossip_port.or(config.port_after(1)).unwrap_or(0),
             host,
             is_host_automatic: config.advertise.is_none() && config.bind.is_unspecified(),
-            advertised_port: ports.map(|it| it[1]),
+            advertised_port: ports.map(|[_, gossip, _]| gossip),
             seeds: config.seeds.clone(),
             join_timeout: config.join_timeout,
             stored: config
@@ -279,7 +282,7 @@ struct Started {
     guard: watch::Sender<Arc<Guard>>,
     for_clients: mpsc::Receiver<Event>,
     stopped: mpsc::Receiver<()>,
-    reloads: mpsc::Receiver<Asked>,
+    reloads: mpsc::Receiver<ReloadRequest>,
     dropped_log_lines: fn() -> u64,
 }
 
@@ -388,7 +391,7 @@ struct Channels {
     views: watch::Sender<Arc<View>>,
     http: HttpReceiver,
     stopped: mpsc::Receiver<()>,
-    reloads: mpsc::Receiver<Asked>,
+    reloads: mpsc::Receiver<ReloadRequest>,
     endpoints: watch::Sender<Vec<endpoints::Wanted>>,
 }
 
@@ -413,7 +416,7 @@ async fn control(
     ));
 
     let http = tokio::spawn(control::serve(Arc::clone(&shared), channels.http));
-    let ended = live(gossip, &shared, follow, channels.stopped, &channels.phase).await;
+    let ended = run_until_stopped(gossip, &shared, follow, channels.stopped, &channels.phase).await;
     // Answers that take too long are not sent.
     let _ = tokio::time::timeout(HTTP_TIMEOUT, http).await;
     ended
@@ -429,18 +432,14 @@ fn handles(
     phase: watch::Sender<Phase>,
 ) -> Handles {
     let me = gossip.me();
+    let (host, _port) = gossip.address().rsplit_once(':').unwrap_or_default();
     Handles {
         me: Me {
             instance: Instance(me.nonce),
             id: me.id.0,
             name: config.name.clone(),
             cluster: config.cluster.clone(),
-            host: gossip
-                .address()
-                .rsplit_once(':')
-                .unwrap_or_default()
-                .0
-                .into(),
+            host: host.into(),
         },
         metrics: events.metrics().clone(),
         events: events.clone(),
@@ -452,14 +451,14 @@ fn handles(
 }
 
 /// Runs until the node is asked to stop and is drained, or until a fatal error.
-async fn live(
+async fn run_until_stopped(
     gossip: &Gossip,
     shared: &Shared,
     follow: JoinHandle<()>,
     mut stopped: mpsc::Receiver<()>,
     phase: &watch::Sender<Phase>,
 ) -> Result<(), Fatal> {
-    let goes = async {
+    let drain_on_stop = async {
         let _ = stopped.recv().await;
         phase.send_replace(Phase::Leaving);
         let text = format!("{} leaves: it hands its messages over", shared.name);
@@ -476,7 +475,7 @@ async fn live(
         reason = gossip.fatal() => Err(Fatal(reason.to_string())),
         () = shared.data.closed() => Err(bug("data")),
         _ = follow => Err(bug("gossip")),
-        ended = goes => ended,
+        ended = drain_on_stop => ended,
     };
     shared.drain.end().await;
     ended
@@ -488,8 +487,8 @@ async fn publish_phase(shared: Arc<Shared>, status: Arc<Latch>) {
     if joined.is_ok_and(|phase| *phase == Phase::Ready) {
         status.set(|status| status.ready = true);
     }
-    let leaves = phase.wait_for(|phase| *phase == Phase::Leaving);
-    if leaves.await.is_ok() {
+    let leaving = phase.wait_for(|phase| *phase == Phase::Leaving);
+    if leaving.await.is_ok() {
         let (_, timeout) = shared.drain.clock();
         status.set(|status| status.draining = Some(timeout));
         let mut progress = shared.drain.status();

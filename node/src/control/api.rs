@@ -6,7 +6,6 @@ mod backup;
 pub(super) mod connections;
 mod drain;
 pub(super) mod edges;
-mod elsewhere;
 mod explain;
 mod forget;
 pub(super) mod mesh;
@@ -15,6 +14,7 @@ mod operations;
 mod programs;
 pub(super) mod queues;
 mod reach;
+mod remote;
 mod requests;
 mod search;
 pub(super) mod services;
@@ -40,12 +40,12 @@ use zmesh_partition::{PARTITIONS, Partition};
 
 use self::connections::{connections, disconnect, endpoints};
 use self::drain::{begin_drain, drain};
-use self::elsewhere::pass_on;
 use self::explain::{explain, explain_here};
 use self::mesh::{events, mesh, overview, stream, topics};
 use self::operations::{delete, discard, operate_here, pause, purge, resume, retry_one};
 use self::queues::{bulk, dead, queues, queues_here, tasks};
 use self::reach::reach;
+use self::remote::forward_to_node;
 use self::requests::{request, request_here};
 use self::search::search;
 use self::services::{services, services_here};
@@ -63,7 +63,7 @@ use crate::report::current as report;
 /// How many subscriptions one answer lists at most.
 const SUBSCRIPTIONS_LISTED: usize = 10_000;
 
-pub(super) type Asked = State<Arc<Shared>>;
+pub(super) type SharedState = State<Arc<Shared>>;
 
 /// All routes.
 pub(super) fn router(shared: Arc<Shared>) -> Router {
@@ -102,8 +102,8 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/restore", post(backup::restore))
         .route("/api/v1/restore-here", post(backup::restore_here))
         .layer(DefaultBodyLimit::max(backup::MAX_BYTES))
-        .merge(of_stored_data(&shared))
-        .merge(of_any_node(&shared))
+        .merge(stored_data_routes(&shared))
+        .merge(forwardable_routes(&shared))
         .method_not_allowed_fallback(|| async {
             let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
                         trace, reach, drain, pause, resume, dead-tasks, dead-task, retry, \
@@ -123,7 +123,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
 }
 
 /// Routes for stored data. They answer with status 503 while tasks or values may be missing.
-fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
+fn stored_data_routes(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
     Router::new()
         .route("/api/v1/queues", get(queues).delete(delete))
         .route("/api/v1/search", get(search))
@@ -146,7 +146,7 @@ fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
 }
 
 /// Routes that `?node=NAME` forwards to another member.
-fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
+fn forwardable_routes(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
     Router::new()
         .route("/api/v1/node", get(node))
         .route("/api/v1/members", get(members))
@@ -172,7 +172,7 @@ fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/tasks-here", post(operate_here))
         .route("/api/v1/values-here", get(values_here))
         .route("/api/v1/reach", post(reach))
-        .layer(from_fn_with_state(Arc::clone(shared), pass_on))
+        .layer(from_fn_with_state(Arc::clone(shared), forward_to_node))
 }
 
 pub(super) type Answer = Result<Response, Stopping>;
@@ -190,7 +190,7 @@ async fn openapi() -> Response {
     console::answer("application/json", include_str!("openapi.json"))
 }
 
-async fn readyz(State(shared): Asked) -> Response {
+async fn readyz(State(shared): SharedState) -> Response {
     let phase = *shared.phase.borrow();
     let view = Arc::clone(&shared.view.borrow());
     let standby = view.member(shared.id.0).and_then(Member::standby);
@@ -218,11 +218,11 @@ pub(super) fn hash_text(hash: u64) -> String {
     format!("{hash:016x}")
 }
 
-async fn node(State(shared): Asked) -> Answer {
-    let asked = shared
+async fn node(State(shared): SharedState) -> Answer {
+    let reply = shared
         .data
         .ask(|driver| (driver.stats(), driver.clients.borrow().len()));
-    let (stats, connections) = asked.await.ok_or(Stopping)?;
+    let (stats, connections) = reply.await.ok_or(Stopping)?;
     let view = Arc::clone(&shared.view.borrow());
     let node = describe_node(&shared, &view, &stats, connections);
     Ok(Json(node).into_response())
@@ -271,7 +271,7 @@ pub(super) fn describe_node(
     }
 }
 
-async fn members(State(shared): Asked) -> Json<report::Members> {
+async fn members(State(shared): SharedState) -> Json<report::Members> {
     let view = Arc::clone(&shared.view.borrow());
     Json(report::Members {
         members: list_members(&shared, &view),
@@ -312,7 +312,7 @@ pub(super) fn list_members(shared: &Shared, view: &View) -> Vec<report::Member> 
     members
 }
 
-async fn ring(State(shared): Asked) -> Json<report::Ring> {
+async fn ring(State(shared): SharedState) -> Json<report::Ring> {
     let view = Arc::clone(&shared.view.borrow());
     let ids = view.ring.table().members();
     let mut owners: Vec<report::RingShare> = ids
@@ -348,7 +348,7 @@ struct OwnerQuery {
     topic: String,
 }
 
-async fn owner(State(shared): Asked, Query(query): Query<OwnerQuery>) -> Response {
+async fn owner(State(shared): SharedState, Query(query): Query<OwnerQuery>) -> Response {
     let view = Arc::clone(&shared.view.borrow());
     let partition = Partition::of_topic(&text::bytes(&query.topic));
     let owners = view.ring.table().owners(partition);
@@ -366,8 +366,8 @@ async fn owner(State(shared): Asked, Query(query): Query<OwnerQuery>) -> Respons
     .into_response()
 }
 
-async fn links(State(shared): Asked) -> Answer {
-    let asked = shared.data.ask(|driver| {
+async fn links(State(shared): SharedState) -> Answer {
+    let reply = shared.data.ask(|driver| {
         let peers = driver.read(|core| {
             core.router()
                 .peer_stats(core.sessions())
@@ -376,7 +376,7 @@ async fn links(State(shared): Asked) -> Answer {
         (peers, driver.link_rtts(), driver.relayed_links())
     });
 
-    let (peers, rtts, relays) = asked.await.ok_or(Stopping)?;
+    let (peers, rtts, relays) = reply.await.ok_or(Stopping)?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
     let mut links: Vec<report::Link> = peers
@@ -403,18 +403,19 @@ async fn links(State(shared): Asked) -> Answer {
     Ok(Json(report::Links { links }).into_response())
 }
 
-async fn subscriptions(State(shared): Asked) -> Answer {
-    let asked = shared.data.ask(|driver| {
+async fn subscriptions(State(shared): SharedState) -> Answer {
+    let reply = shared.data.ask(|driver| {
         driver.read(|core| {
             let listed = core.router().subscriptions().take(SUBSCRIPTIONS_LISTED);
-            let shape = |(prefix, connections, ready): (&[u8], u32, bool)| report::Subscription {
-                prefix: text::of(prefix),
-                connections,
-                ready,
-            };
-            listed.map(shape).collect::<Vec<_>>()
+            let describe =
+                |(prefix, connections, ready): (&[u8], u32, bool)| report::Subscription {
+                    prefix: text::of(prefix),
+                    connections,
+                    ready,
+                };
+            listed.map(describe).collect::<Vec<_>>()
         })
     });
-    let subscriptions = asked.await.ok_or(Stopping)?;
+    let subscriptions = reply.await.ok_or(Stopping)?;
     Ok(Json(report::Subscriptions { subscriptions }).into_response())
 }

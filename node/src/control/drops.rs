@@ -12,13 +12,13 @@ use crate::findings::drops::{Cause, Counter, RecentDrop};
 use crate::settings::QueuePolicy;
 
 /// Without regular checks, a drop would be dated by the next query, which may come days later.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until the data thread ends.
 pub(crate) async fn watch_drops(shared: Arc<Shared>) {
     while let Some(counters) = shared.data.ask(|driver| driver.read(counters)).await {
         shared.note_drops(counters);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -32,7 +32,7 @@ pub(super) fn counters(core: &Core) -> Vec<Counter> {
     let disconnected = stats.became_slow[QueuePolicy::Disconnect as usize];
     // A subscriber that disconnects wants no more messages.
     let mut all: Vec<_> = DropReason::ALL
-        .map(|it| it.1)
+        .map(|(_, reason)| reason)
         .into_iter()
         .filter(|it| *it != DropReason::SubscriberGone)
         .map(|it| counter(Cause::Message(it), stats.dropped[it as usize]))

@@ -91,7 +91,7 @@ impl Sources {
             expired_groups: core.router().expired_groups().map(text::of).collect(),
             early_ends: early_ends
                 .repeated(now)
-                .map(|it| (text::of(it.0), it.1))
+                .map(|(queue, count)| (text::of(queue), count))
                 .collect(),
             failing: core.services().failing(now),
             denials,
@@ -120,10 +120,11 @@ impl Sources {
     /// The load of each link that is up.
     fn links(&self, view: &View, peers: &[PeerStats]) -> Vec<Signal> {
         let names = view.names();
-        let links = peers.iter().filter_map(|peer| {
+        let links = peers.iter().filter(|peer| peer.up).filter_map(|peer| {
+            let name = *names.get(&peer.instance.0)?;
             let losses = self.losses.get(&peer.instance).copied().unwrap_or_default();
             Some(Signal {
-                peer: (*names.get(&peer.instance.0).filter(|_| peer.up)?).into(),
+                peer: name.into(),
                 pending_bytes: peer.pending_bytes as u64,
                 lossy_seconds: losses.seconds,
                 is_congested: losses.is_congested,
@@ -243,7 +244,7 @@ fn drops(queues: &Queues, now: Time) -> Vec<QueueDrops> {
 fn waiting_pushes(queues: &Queues, now: Time) -> Vec<(String, Time)> {
     let late = queues
         .waiting_pushes(now)
-        .filter(|it| it.1 >= LATE_AFTER)
+        .filter(|(_, waited)| *waited >= LATE_AFTER)
         .take(SUBJECTS);
     late.map(|(queue, waited)| (text::of(queue), waited))
         .collect()
@@ -252,7 +253,7 @@ fn waiting_pushes(queues: &Queues, now: Time) -> Vec<(String, Time)> {
 /// The oldest request of each service, if it is late.
 fn late_requests(services: &Services, mut all: Vec<WaitingRequest>) -> Vec<WaitingRequest> {
     all.retain(|it| it.age >= LATE_AFTER.max(services.deadline_of(&it.service)));
-    all.sort_by(|one, other| (&one.service, other.age).cmp(&(&other.service, one.age)));
+    all.sort_by(|a, b| a.service.cmp(&b.service).then(b.age.cmp(&a.age)));
     all.dedup_by(|next, first| next.service == first.service);
     all.truncate(SUBJECTS);
     all
@@ -265,10 +266,10 @@ pub(super) async fn catalogue() -> Json<BTreeMap<&'static str, Vec<Entry>>> {
 
 /// Exports the findings as a metric. Each kind always has a series without a subject, so that 0
 /// differs from no data.
-pub(super) fn copy_metric(metrics: &Metrics, found: &[Finding], shows_chosen: bool) {
+pub(super) fn copy_metric(metrics: &Metrics, found: &[Finding], shows_client_names: bool) {
     metrics.clear(&FINDING);
     for kind in KINDS.iter().filter(|it| it.source == Source::Node) {
-        let is_named = kind.about.is_label() && (shows_chosen || !kind.about.is_chosen());
+        let is_named = kind.about.is_label() && (shows_client_names || !kind.about.is_chosen());
         let mut counts = BTreeMap::from([("", 0.0)]);
         for finding in found.iter().filter(|it| it.name == kind.name && !it.muted) {
             let is_named = is_named && counts.len() <= SUBJECTS;
@@ -283,10 +284,11 @@ pub(super) fn copy_metric(metrics: &Metrics, found: &[Finding], shows_chosen: bo
 
 /// Exports the muted findings. Each entry of `mute` always has a series, because some alerts are
 /// computed in PromQL alone.
-pub(super) fn copy_muted(shared: &Shared, found: &[Finding], shows_chosen: bool) {
+pub(super) fn copy_muted(shared: &Shared, found: &[Finding], shows_client_names: bool) {
     let is_named = |kind: &Kind| {
         let is_public = kind.about.is_label() && !kind.about.is_chosen();
-        kind.about != About::Node && (shows_chosen || is_public || kind.source == Source::Mesh)
+        kind.about != About::Node
+            && (shows_client_names || is_public || kind.source == Source::Mesh)
     };
     let configured = shared.configured();
     let mut counts = BTreeMap::new();

@@ -22,18 +22,18 @@ use self::stored::{copy_disk, copy_kept, copy_named_queues, copy_queues, copy_ta
 use self::traffic::{copy_clients, copy_messages, copy_named_services, copy_requests, copy_topics};
 use super::Shared;
 use super::api::mesh::own_overview;
-use super::api::{Answer, Asked, Stopping, list_members};
+use super::api::{Answer, SharedState, Stopping, list_members};
 use super::server::token::Unauthenticated;
 use crate::driver::Phase;
 use crate::metrics as catalogue;
 use crate::metrics::Metrics;
 
 /// Labels with names that clients have chosen. Only callers with the password see them.
-const CHOSEN: [&str; 3] = ["topic=\"", "service=\"", "queue=\""];
+const CLIENT_NAME_LABELS: [&str; 3] = ["topic=\"", "service=\"", "queue=\""];
 
 pub(super) async fn metrics(
-    State(shared): Asked,
-    stranger: Option<Extension<Unauthenticated>>,
+    State(shared): SharedState,
+    unauthenticated: Option<Extension<Unauthenticated>>,
 ) -> Answer {
     let overview = own_overview(&shared).await.ok_or(Stopping)?;
     let snapshot = shared.data.ask(Snapshot::at).await.ok_or(Stopping)?;
@@ -42,8 +42,8 @@ pub(super) async fn metrics(
     copy_node(&shared, metrics);
 
     let found = overview.findings.as_deref().unwrap_or_default();
-    super::findings::copy_metric(metrics, found, stranger.is_none());
-    super::findings::copy_muted(&shared, found, stranger.is_none());
+    super::findings::copy_metric(metrics, found, unauthenticated.is_none());
+    super::findings::copy_muted(&shared, found, unauthenticated.is_none());
     metrics.clear(&catalogue::CERTIFICATE_VALID);
     if let Some(seconds) = overview.certificate_valid_seconds {
         metrics.set(&catalogue::CERTIFICATE_VALID, &[], seconds as f64);
@@ -59,7 +59,9 @@ pub(super) async fn metrics(
     copy_queues(metrics, &snapshot.queues);
     copy_kept(metrics, &snapshot.kept, snapshot.refused_values);
     copy_tables(&shared, &snapshot);
-    snapshot.disk.iter().for_each(|it| copy_disk(metrics, it));
+    if let Some(disk) = &snapshot.disk {
+        copy_disk(metrics, disk);
+    }
     copy_clients(metrics, &snapshot);
     copy_links(&shared, &snapshot, &view);
     copy_topics(metrics, &snapshot);
@@ -72,8 +74,8 @@ pub(super) async fn metrics(
     );
     Ok(match metrics.text() {
         Ok(mut text) => {
-            if stranger.is_some() {
-                text = without_chosen(&text);
+            if unauthenticated.is_some() {
+                text = without_client_names(&text);
             }
             let kind = (
                 header::CONTENT_TYPE,
@@ -88,10 +90,10 @@ pub(super) async fn metrics(
 /// How many characters of a mesh key are shown.
 const KEY_CHARS: usize = 8;
 
-fn without_chosen(text: &[u8]) -> Vec<u8> {
+fn without_client_names(text: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(text);
     text.split_inclusive('\n')
-        .filter(|line| !CHOSEN.iter().any(|label| line.contains(label)))
+        .filter(|line| !CLIENT_NAME_LABELS.iter().any(|label| line.contains(label)))
         .collect::<String>()
         .into_bytes()
 }

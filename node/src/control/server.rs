@@ -44,7 +44,7 @@ const CONNECTIONS: usize = 256;
 
 /// If connections are waiting for a slot, the least recently used connection is closed after this
 /// time. Otherwise idle connections and streams could keep them waiting until they give up.
-const LEAST_TIME: Duration = Duration::from_millis(500);
+const MIN_SLOT_TIME: Duration = Duration::from_millis(500);
 
 /// How long a connection stays open after a request. The client must close first, or its next
 /// request could cross the node's close. The most patient load balancers keep a connection for 600
@@ -107,14 +107,15 @@ async fn open_all(
     let mut reserved = VecDeque::new();
     while let Some(connection) = connections.recv().await {
         let is_tls = connection.is_tls;
-        let (handshakes, most): (&mut VecDeque<AbortHandle>, _) = if connection.permit.is_reserved {
+        let (handshakes, limit): (&mut VecDeque<AbortHandle>, _) = if connection.permit.is_reserved
+        {
             (&mut reserved, HTTP_PERMITS / 2)
         } else {
             (&mut ordinary, shared.web.max_connections.div_ceil(2))
         };
         let shared = Arc::clone(&shared);
         let opened = opened.clone();
-        let pass_on = async move {
+        let open_and_send = async move {
             let peer = connection.stream.peer_addr().ok().map(canonical);
             match open(&shared, connection).await {
                 Ok(connection) => {
@@ -130,13 +131,15 @@ async fn open_all(
             }
         };
         if !is_tls {
-            pass_on.await;
+            open_and_send.await;
             continue;
         }
 
-        handshakes.push_back(tokio::spawn(pass_on).abort_handle());
-        if handshakes.len() > most {
-            handshakes.pop_front().inspect(AbortHandle::abort);
+        handshakes.push_back(tokio::spawn(open_and_send).abort_handle());
+        if handshakes.len() > limit
+            && let Some(oldest) = handshakes.pop_front()
+        {
+            oldest.abort();
         }
     }
 }
@@ -160,7 +163,10 @@ async fn open(shared: &Shared, accepted: HttpConnection) -> io::Result<Opened> {
         }
     });
 
-    let mut io: Box<dyn Io> = Box::new(Socket(stream, Arc::clone(&account)));
+    let mut io: Box<dyn Io> = Box::new(Socket {
+        stream,
+        account: Arc::clone(&account),
+    });
     let connection = Connection::new(peer, accepted.is_tls, socket, accepted.permit, account);
     if accepted.is_tls {
         let acceptor = shared.guard.borrow().tls().map(|it| it.acceptor());
@@ -170,20 +176,22 @@ async fn open(shared: &Shared, accepted: HttpConnection) -> io::Result<Opened> {
     Ok((io, Arc::new(connection)))
 }
 
-async fn serve_one(shared: Arc<Shared>, router: Router, io: Box<dyn Io>, it: Arc<Connection>) {
-    let is_over = async {
-        while let Some(at) = it.slot_used_at().filter(|at| at.elapsed() < KEEP_ALIVE) {
+async fn serve_one(shared: Arc<Shared>, router: Router, io: Box<dyn Io>, client: Arc<Connection>) {
+    let idle_timeout = async {
+        while let Some(at) = client.slot_used_at()
+            && at.elapsed() < KEEP_ALIVE
+        {
             sleep_until(at + KEEP_ALIVE).await;
         }
-        it.slot_used_at().is_some()
+        client.slot_used_at().is_some()
     };
     let result = tokio::select! {
-        result = connection(io, router, &shared, Some(&it)) => result,
-        true = is_over => return,
+        result = connection(io, router, &shared, Some(&client)) => result,
+        true = idle_timeout => return,
     };
     if let Err(error) = result {
         shared.metrics.connection_closed(CloseReason::BadHttp);
-        tracing::info!(peer = %it.peer, error, "HTTP connection closed");
+        tracing::info!(peer = %client.peer, error, "HTTP connection closed");
     }
 }
 
@@ -214,20 +222,20 @@ async fn acquire_permit(
     permits: &Arc<Semaphore>,
     served: &mut Served,
 ) -> Option<OwnedSemaphorePermit> {
-    let used_at = |it: &Weak<Connection>| it.upgrade()?.slot_used_at();
-    served.retain(|(it, _)| used_at(it).is_some());
+    let used_at = |connection: &Weak<Connection>| connection.upgrade()?.slot_used_at();
+    served.retain(|(connection, _)| used_at(connection).is_some());
     let mut free = pin!(Arc::clone(permits).acquire_owned());
     let Some((since, oldest)) = served
         .iter()
-        .filter_map(|it| Some((used_at(&it.0)?, &it.1)))
-        .min_by_key(|it| it.0)
+        .filter_map(|(connection, task)| Some((used_at(connection)?, task)))
+        .min_by_key(|(since, _)| *since)
     else {
         return free.await.ok();
     };
     tokio::select! {
         biased;
         permit = free.as_mut() => return permit.ok(),
-        () = sleep_until(since + LEAST_TIME) => oldest.abort(),
+        () = sleep_until(since + MIN_SLOT_TIME) => oldest.abort(),
     }
     free.await.ok()
 }
@@ -262,10 +270,10 @@ async fn connection(
         let connection = connection.cloned();
         router
             .call(request)
-            .map_ok(|it| watched(it, connection, due))
+            .map_ok(|it| track_response(it, connection, due))
     });
 
-    let is_silent = async {
+    let first_request_timeout = async {
         sleep(HEADER_TIMEOUT).await;
         !answered.load(Ordering::Relaxed)
     };
@@ -276,7 +284,7 @@ async fn connection(
     );
     let result = tokio::select! {
         result = served.as_mut() => result,
-        true = is_silent => return Err("no request has arrived".into()),
+        true = first_request_timeout => return Err("no request has arrived".into()),
         () = shared.drain.ended() => {
             // The current request is still answered, and then the connection is closed.
             served.as_mut().graceful_shutdown();
@@ -293,7 +301,7 @@ async fn connection(
 
 /// Counts a complete body against the budget, and holds the `due` lock until the body is written. A
 /// streamed body does its own counting.
-fn watched(
+fn track_response(
     mut response: Response,
     connection: Option<Arc<Connection>>,
     due: Option<OwnedMutexGuard<()>>,
@@ -305,15 +313,20 @@ fn watched(
     }
 
     let length = response.body().size_hint().exact().filter(|it| *it > 0);
-    let field = length.map(|it| (header::CONTENT_LENGTH, it.into()));
-    response.headers_mut().extend(field);
+    if let Some(length) = length {
+        response
+            .headers_mut()
+            .append(header::CONTENT_LENGTH, length.into());
+    }
     let responding = connection.map(Responding);
     response.map(|body| {
         Body::new(body.map_frame(move |frame| {
             let _kept = &due;
-            match responding.as_ref().filter(|_| length.is_some()) {
-                Some(Responding(to)) => frame.map_data(|it| to.account.track(it)),
-                None => frame,
+            match &responding {
+                Some(Responding(connection)) if length.is_some() => {
+                    frame.map_data(|data| connection.account.track(data))
+                }
+                _ => frame,
             }
         }))
     })

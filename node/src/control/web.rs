@@ -93,7 +93,11 @@ struct Session {
 }
 
 /// An error response: the status, a code for programs, and a text for people.
-pub(super) struct Failure(StatusCode, String, String);
+pub(super) struct Failure {
+    status: StatusCode,
+    code: String,
+    text: String,
+}
 
 impl Web {
     /// Also returns the channel on which the data thread receives new clients.
@@ -171,7 +175,9 @@ fn query(uri: &Uri) -> impl Iterator<Item = (&str, Vec<u8>)> {
 
 /// All values of a parameter in the query.
 pub(super) fn parameters<'a>(uri: &'a Uri, name: &'a str) -> impl Iterator<Item = Vec<u8>> + 'a {
-    query(uri).filter(move |it| it.0 == name).map(|it| it.1)
+    query(uri)
+        .filter(move |(key, _)| *key == name)
+        .map(|(_, value)| value)
 }
 
 /// Refuses a query with unknown or repeated parameters.
@@ -184,8 +190,8 @@ fn check_repeated_parameters(uri: &Uri, known: &[&str], lists: &[&str]) -> Resul
     // Libraries add `_` with a changing value, to get past caches.
     let is_known = |name: &str| ["token", "_"].contains(&name) || known.contains(&name);
     let is_repeated = |name: &str| !lists.contains(&name) && parameters(uri, name).count() > 1;
-    let is_wrong = |name: &&str| !is_known(name) || is_repeated(name);
-    if let Some(name) = query(uri).map(|it| it.0).find(is_wrong) {
+    let is_invalid = |name: &&str| !is_known(name) || is_repeated(name);
+    if let Some(name) = query(uri).map(|(name, _)| name).find(is_invalid) {
         let text = format!("{name} is unknown or repeated: use {}", known.join(" and "));
         return Err(Failure::bad_request(text));
     }
@@ -197,13 +203,14 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Failure> {
         let extensions = &mut parts.extensions;
-        let found = extensions.remove().zip(extensions.remove());
-        let (connection, credential) =
-            found.ok_or_else(|| Failure::bad_request("this path is for health probes"))?;
+        let (Some(connection), Some(credential)) = (extensions.remove(), extensions.remove())
+        else {
+            return Err(Failure::bad_request("this path is for health probes"));
+        };
         Ok(Self {
             connection,
             credential,
-            origin: extensions.remove().map(|it: Listed| it.0),
+            origin: extensions.remove().map(|Listed(origin)| origin),
         })
     }
 }
@@ -292,7 +299,11 @@ impl Failure {
             "timeout" => StatusCode::GATEWAY_TIMEOUT,
             _ => StatusCode::BAD_GATEWAY,
         };
-        Self(status, code.into(), text)
+        Self {
+            status,
+            code: code.into(),
+            text,
+        }
     }
 }
 
@@ -302,13 +313,17 @@ impl From<Refusal> for Failure {
             CloseReason::Denied => StatusCode::FORBIDDEN,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Self(status, reason.name().into(), text)
+        Self {
+            status,
+            code: reason.name().into(),
+            text,
+        }
     }
 }
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let Self(status, code, text) = self;
+        let Self { status, code, text } = self;
         let headers = [("x-content-type-options", "nosniff")];
         (status, headers, format!("{code}: {text}\n")).into_response()
     }

@@ -46,11 +46,11 @@ impl Ending {
             report.tasks = 0;
             report.topics = 0;
         }
-        let is_done = self.is_complete && !self.has_backlog || is_nothing_left(report);
+        let is_done = (self.is_complete && !self.has_backlog) || is_nothing_left(report);
 
         // Without another node, nobody can take over tasks and values, however long this node
         // waits.
-        let is_stranded = report.tasks > 0 || self.is_alone && report.topics > 0;
+        let is_stranded = report.tasks > 0 || (self.is_alone && report.topics > 0);
         report.topics = report.topics.max(self.abandoned_topics as u64);
 
         if self.is_disk_lost && report.tasks + report.topics > 0 {

@@ -20,7 +20,7 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
     let [before, mut found] = [first, second].map(|mesh| {
         let mut found = shown(mesh);
         found.retain(|it| members.is_none() || it.name != MEMBER_DEAD.name);
-        found.extend(members.and_then(|it| count(mesh, it.into())));
+        found.extend(members.and_then(|wanted| check_member_count(mesh, wanted.into())));
         found
     });
 
@@ -45,9 +45,17 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
     found
 }
 
-fn count(mesh: &Mesh, wanted: u64) -> Option<Finding> {
+fn check_member_count(mesh: &Mesh, wanted: u64) -> Option<Finding> {
     let living = living(mesh);
-    let kind = [MEMBERS_TOO_MANY, MEMBERS_TOO_FEW][usize::from(living < wanted)];
+    if living == wanted {
+        return None;
+    }
+
+    let kind = if living < wanted {
+        MEMBERS_TOO_FEW
+    } else {
+        MEMBERS_TOO_MANY
+    };
     let dead: Vec<_> = mesh
         .members
         .iter()
@@ -58,26 +66,31 @@ fn count(mesh: &Mesh, wanted: u64) -> Option<Finding> {
     if !dead.is_empty() {
         text += &format!(" (dead: {})", dead.join(" "));
     }
-    (living != wanted).then(|| reported(mesh, kind.found("", text)))
+    Some(reported(mesh, kind.found("", text)))
 }
 
 /// The messages that were dropped between two snapshots, and the new dead letters.
 pub fn between(first: &Mesh, second: &Mesh) -> Vec<Finding> {
     let dropped = dropped_between(first, second);
-    let dropped = dropped.iter().filter(|it| it.0 != ORDINARY);
+    let dropped = dropped.iter().filter(|(reason, _)| *reason != ORDINARY);
     let dropped = dropped.map(|(reason, count)| {
-        let kind = [MESSAGES_DROPPED, MESSAGES_LOST][usize::from(LOST.contains(&&**reason))];
+        let kind = if LOST.contains(&reason.as_str()) {
+            MESSAGES_LOST
+        } else {
+            MESSAGES_DROPPED
+        };
         let messages = counted(*count, "message");
         kind.found(reason, format!("{messages} dropped now ({reason})"))
     });
     let died = overviews(second).filter_map(|now| {
         let before = overviews(first).find(|it| it.node.name == now.node.name)?;
-        Some(risen(before.tasks.dead_total, now.tasks.dead_total))
+        Some(increase(before.tasks.dead_total, now.tasks.dead_total))
     });
-    let died = Some(died.sum()).filter(|it| *it > 0).map(|count| {
+    let count: u64 = died.sum();
+    let died = (count > 0).then(|| {
         let has_new = |now: &&Queue| {
             let before = first.queues.iter().find(|it| it.name == now.name);
-            risen(before.map_or(0, |it| it.dead_total), now.dead_total) > 0
+            increase(before.map_or(0, |it| it.dead_total), now.dead_total) > 0
         };
         let queues: Vec<_> = second
             .queues
@@ -108,7 +121,7 @@ pub fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u64> {
         };
         for (reason, count) in &now.dropped_messages {
             let earlier = before.node.dropped_messages.get(reason).unwrap_or(&0);
-            if let more @ 1.. = risen(*earlier, *count) {
+            if let more @ 1.. = increase(*earlier, *count) {
                 *dropped.entry(reason.clone()).or_insert(0) += more;
             }
         }
@@ -118,7 +131,7 @@ pub fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u64> {
 
 /// The increase of a counter. A counter that has fallen belongs to a new process, which started at
 /// 0.
-fn risen(before: u64, now: u64) -> u64 {
+fn increase(before: u64, now: u64) -> u64 {
     now.checked_sub(before).unwrap_or(now)
 }
 

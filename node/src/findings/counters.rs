@@ -74,13 +74,17 @@ fn each_counter_has_a_finding_or_a_reason_for_having_none() {
     let counters = METRICS.iter().filter(|it| it.kind == Type::Counter);
     let short = |name: &'static str| name.strip_prefix("zmesh_")?.strip_suffix("_total");
     let mut counters: Vec<_> = counters.map(|it| short(it.name).unwrap()).collect();
-    let excused = EXCUSED.iter().flat_map(|it| it.1.split(' '));
-    let mut decided: Vec<_> = REPORTED.iter().map(|it| it.0).chain(excused).collect();
+    let excused = EXCUSED.iter().flat_map(|(_, names)| names.split(' '));
+    let mut decided: Vec<_> = REPORTED
+        .iter()
+        .map(|(name, _)| *name)
+        .chain(excused)
+        .collect();
     counters.sort_unstable();
     decided.sort_unstable();
     assert_eq!(counters, decided);
 
-    for kind in REPORTED.iter().flat_map(|it| it.1) {
+    for kind in REPORTED.iter().flat_map(|(_, kinds)| *kinds) {
         assert!(named(kind.name).is_some(), "{}", kind.name);
     }
 }

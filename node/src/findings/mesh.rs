@@ -24,13 +24,18 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
     found.extend(views(mesh));
     found.extend(no_room(mesh));
     found.extend(missing_uplink(mesh));
-    found.iter_mut().for_each(|it| it.node = mesh.node.clone());
+    for finding in &mut found {
+        finding.node = mesh.node.clone();
+    }
     mute::apply(&mesh.mutes, &mut found);
 
     // Of equal findings, the first is kept. So nodes with an uplink error go first, because only
     // the dialing node knows why an uplink fails.
     let mut nodes = Vec::from_iter(overviews(mesh));
-    let has_error = |it: &Overview| it.uplink.as_ref().is_some_and(|it| it.last_error.is_some());
+    let has_error = |node: &Overview| {
+        let uplink = node.uplink.as_ref();
+        uplink.is_some_and(|it| it.last_error.is_some())
+    };
     nodes.sort_by_key(|it| (!has_error(it), it.node.name != mesh.node));
 
     for overview in nodes {
@@ -58,7 +63,10 @@ fn remove_explained_pushes(found: &mut Vec<Finding>) {
         .filter(|it| it.name == QUEUE_FULL.name)
         .map(|it| it.subject.clone())
         .collect();
-    found.retain(|it| it.name != PUSHES_WAIT.name || !has_cause && !full.contains(&it.subject));
+    let is_explained = |finding: &Finding| {
+        finding.name == PUSHES_WAIT.name && (has_cause || full.contains(&finding.subject))
+    };
+    found.retain(|finding| !is_explained(finding));
 }
 
 /// Sorts the worst findings first and muted findings last. Ties follow the order of the catalogue.
@@ -69,13 +77,16 @@ pub fn sort(findings: &mut [Finding]) {
 
 /// The name of the more severe form of a finding, or the same name if there is none.
 pub(super) fn worst_form(name: &str) -> &str {
-    let is = |kinds: &[super::Kind]| kinds.iter().any(|it| it.name == name);
-    match () {
-        () if is(&[SERVICE_UNKNOWN, REQUEST_STUCK, REQUESTS_FAIL]) => SERVICE_DOWN.name,
-        () if is(&[DATA_AT_RISK]) => DATA_MISSING.name,
-        () if is(&[NODE_JOINING]) => NODE_NOT_READY.name,
-        () if is(&[DISK_FAILING]) => MEMBER_DISK_FAILING.name,
-        () => name,
+    if [SERVICE_UNKNOWN.name, REQUEST_STUCK.name, REQUESTS_FAIL.name].contains(&name) {
+        SERVICE_DOWN.name
+    } else if name == DATA_AT_RISK.name {
+        DATA_MISSING.name
+    } else if name == NODE_JOINING.name {
+        NODE_NOT_READY.name
+    } else if name == DISK_FAILING.name {
+        MEMBER_DISK_FAILING.name
+    } else {
+        name
     }
 }
 
@@ -182,10 +193,12 @@ fn views(mesh: &Mesh) -> Option<Finding> {
 /// leave some out.
 fn unattended(mesh: &Mesh, found: &[Finding]) -> Option<Finding> {
     const MANY: usize = 5;
-    found
+    let queues = found
         .iter()
-        .filter(|it| it.name == QUEUE_WITHOUT_WORKERS.name && !it.muted)
-        .nth(MANY - 1)?;
+        .filter(|it| it.name == QUEUE_WITHOUT_WORKERS.name && !it.muted);
+    if queues.count() < MANY {
+        return None;
+    }
     let all = overviews(mesh).map(|it| it.tasks.unattended).sum();
     let text = format!("{} in queues without workers", tasks(all, "waits", "wait"));
     Some(Finding {
@@ -196,8 +209,10 @@ fn unattended(mesh: &Mesh, found: &[Finding]) -> Option<Finding> {
 }
 
 fn missing_uplink(mesh: &Mesh) -> Option<Finding> {
-    let has: BTreeSet<_> = overviews(mesh).map(|it| it.uplink.is_some()).collect();
-    (has.len() > 1).then(|| UPLINK_MISSING.found("settings", "only some nodes have an uplink"))
+    let some_have = overviews(mesh).any(|it| it.uplink.is_some());
+    let some_lack = overviews(mesh).any(|it| it.uplink.is_none());
+    (some_have && some_lack)
+        .then(|| UPLINK_MISSING.found("settings", "only some nodes have an uplink"))
 }
 
 /// The owners whose tasks or values fit now, but would not fit after the loss of another owner.
@@ -268,8 +283,8 @@ fn fullest_other(sizes: &[u64], index: usize) -> u64 {
     sizes
         .iter()
         .enumerate()
-        .filter(|it| it.0 != index)
-        .map(|it| *it.1)
+        .filter(|(other, _)| *other != index)
+        .map(|(_, size)| *size)
         .max()
         .unwrap_or(0)
 }
@@ -283,7 +298,11 @@ fn tasks_after_a_loss(sizes: &[u64], index: usize) -> u64 {
 /// The bytes of values that an owner would hold after a loss, including replicas. With only two
 /// owners, each already holds everything.
 fn values_after_a_loss(sizes: &[u64], index: usize) -> u64 {
-    let lost = fullest_other(sizes, index) * u64::from(sizes.len() > 2);
+    let lost = if sizes.len() > 2 {
+        fullest_other(sizes, index)
+    } else {
+        0
+    };
     let all: u64 = sizes.iter().sum();
     let even = (sizes[index] as f64 * (all as f64 / (all - lost).max(1) as f64)) as u64;
     // A long feed cannot be split, but no node gets more than one copy of everything.

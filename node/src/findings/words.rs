@@ -87,15 +87,16 @@ pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
 pub fn uplink_state(uplink: &Uplink) -> String {
     let online = uplink.hub_node.as_ref().map(|it| format!("online at {it}"));
     let error = uplink.last_error.as_ref().map(|it| format!(" ({it})"));
-    let messages = Some(uplink.backlog.messages)
-        .filter(|it| *it > 0)
-        .map(|it| format!("{}, ", counted(it, "message")));
+    let messages = match uplink.backlog.messages {
+        0 => String::new(),
+        count => format!("{}, ", counted(count, "message")),
+    };
     let oldest = uplink.waiting.first().map(|it| format!("; {}", waited(it)));
     format!(
         "{} for {:.0} s, {}{} and {} wait{}{}",
         online.as_deref().unwrap_or("offline"),
         uplink.state_seconds,
-        messages.unwrap_or_default(),
+        messages,
         counted(uplink.backlog.tasks, "task"),
         counted(uplink.backlog.values, "value"),
         error.unwrap_or_default(),
@@ -123,8 +124,8 @@ pub fn waited(wait: &EdgeWait) -> String {
 pub(super) fn left_of(moving: Move) -> Option<String> {
     let counts: Vec<_> = [(moving.tasks, "task"), (moving.topics, "topic")]
         .into_iter()
-        .filter(|it| it.0 > 0)
-        .map(|it| counted(it.0, it.1))
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, noun)| counted(count, noun))
         .collect();
     (!counts.is_empty()).then(|| format!("{} ({})", counts.join(" and "), bytes(moving.bytes)))
 }

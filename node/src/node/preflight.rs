@@ -44,15 +44,16 @@ impl Node {
             config.bind = bind;
             wanted(&config)
         };
-        let had = running.map(wanted).unwrap_or_default();
-        for it in wanted(config) {
-            addresses.extend(check_endpoint(&it, &had, &addresses)?);
+        let held = running.map(wanted).unwrap_or_default();
+        for endpoint in wanted(config) {
+            addresses.extend(check_endpoint(&endpoint, &held, &addresses)?);
         }
 
         if running.is_none() {
             config.advertised_host()?;
-            let check = |it| Folder::check(it, &config.cluster, &config.name, config.memory_limit);
-            config.data_dir.as_deref().map(check).transpose()?;
+            if let Some(path) = &config.data_dir {
+                Folder::check(path, &config.cluster, &config.name, config.memory_limit)?;
+            }
         }
         Ok(())
     }
@@ -61,15 +62,15 @@ impl Node {
 /// Returns the TCP address that an endpoint would take, with its description.
 fn check_endpoint(
     wanted: &Wanted,
-    had: &[Wanted],
+    held: &[Wanted],
     taken: &[(String, SocketAddr)],
 ) -> Result<Option<(String, SocketAddr)>, ConfigError> {
     let endpoint = &wanted.endpoint;
-    let is_same = |it: &Wanted| it.endpoint.address == endpoint.address;
+    let has_same_address = |it: &Wanted| it.endpoint.address == endpoint.address;
     let address = match endpoint.role {
         Role::Connect => None,
         Role::Bind => match Bound::probe(endpoint) {
-            Err(_) if had.iter().any(is_same) => None,
+            Err(_) if held.iter().any(has_same_address) => None,
             probed => probed.map_err(|error| endpoint_error(endpoint, &error))?,
         },
     };

@@ -15,7 +15,7 @@ use crate::report::EventKind;
 use crate::settings::NodeConfig;
 
 /// How many reloads may wait.
-const WAITING: usize = 8;
+const MAX_PENDING: usize = 8;
 
 /// The result of reading the settings again.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ enum Update {
 }
 
 /// A reload, with the channel that tells its caller when it is done.
-pub(crate) struct Asked {
+pub(crate) struct ReloadRequest {
     update: Update,
     done: oneshot::Sender<()>,
 }
@@ -51,13 +51,13 @@ pub(crate) struct Asked {
 /// Passes reloaded settings to a node.
 #[derive(Clone, Debug)]
 pub struct ReloadHandle {
-    sender: mpsc::Sender<Asked>,
+    sender: mpsc::Sender<ReloadRequest>,
 }
 
 impl ReloadHandle {
     /// Creates a handle, and the receiver of its requests.
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Asked>) {
-        let (sender, receiver) = mpsc::channel(WAITING);
+    pub(crate) fn new() -> (Self, mpsc::Receiver<ReloadRequest>) {
+        let (sender, receiver) = mpsc::channel(MAX_PENDING);
         (Self { sender }, receiver)
     }
 
@@ -78,7 +78,7 @@ impl ReloadHandle {
     fn send(&self, update: Update) {
         let (done, wait) = oneshot::channel();
         // Both fail only if the node has ended.
-        let _ = self.sender.blocking_send(Asked { update, done });
+        let _ = self.sender.blocking_send(ReloadRequest { update, done });
         let _ = wait.blocking_recv();
     }
 }
@@ -86,10 +86,10 @@ impl ReloadHandle {
 /// Applies reloaded settings for as long as the node runs.
 pub(crate) async fn follow(
     shared: Arc<Shared>,
-    mut reloads: mpsc::Receiver<Asked>,
+    mut reloads: mpsc::Receiver<ReloadRequest>,
     endpoints: watch::Sender<Vec<Wanted>>,
 ) {
-    while let Some(Asked { update, done }) = reloads.recv().await {
+    while let Some(ReloadRequest { update, done }) = reloads.recv().await {
         *shared
             .refused_reload
             .lock()
@@ -101,7 +101,7 @@ pub(crate) async fn follow(
         let result = match update {
             Update::Changed(config, changes) => {
                 let wanted = wanted(&config);
-                take_over(&shared, *config, changes).await;
+                apply_config(&shared, *config, changes).await;
                 // This comes last, because new endpoints may name new rules.
                 endpoints.send_replace(wanted);
                 "applied"
@@ -124,7 +124,7 @@ pub(crate) async fn follow(
     }
 }
 
-async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
+async fn apply_config(shared: &Shared, config: NodeConfig, changes: String) {
     shared.drain.set_timeout(config.drain_timeout);
     shared.config_hash.store(config.digest(), Ordering::Relaxed);
     *shared.configured() = Configured::of(&config);

@@ -135,16 +135,18 @@ pub struct Program {
 
 impl fmt::Display for Program {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let pid = (!self.pid.is_empty()).then(|| format!("pid {}", self.pid));
-        let library = (!self.library.is_empty()).then(|| self.library.clone());
-        match pid
-            .into_iter()
-            .chain(library)
-            .collect::<Vec<_>>()
-            .join(", ")
-        {
-            details if details.is_empty() => write!(out, "{}", self.name),
-            details => write!(out, "{} ({details})", self.name),
+        let mut details = Vec::new();
+        if !self.pid.is_empty() {
+            details.push(format!("pid {}", self.pid));
+        }
+        if !self.library.is_empty() {
+            details.push(self.library.clone());
+        }
+
+        if details.is_empty() {
+            write!(out, "{}", self.name)
+        } else {
+            write!(out, "{} ({})", self.name, details.join(", "))
         }
     }
 }

@@ -35,7 +35,9 @@ impl Absent {
             let copies = core.copies_of(Instance(member.nonce));
             // A dead member counts as replaced only by its mark, which also reaches the nodes that
             // cannot judge this themselves.
-            if !(member.is_replaced() || member.is_live() && copies == Copies::Replaced) {
+            let is_replaced =
+                member.is_replaced() || (member.is_live() && copies == Copies::Replaced);
+            if !is_replaced {
                 is_doubted = true;
                 absent.is_open |= copies != Copies::Missing || core.is_loss_open(&member.name);
                 absent.is_undecided |= matches!(copies, Copies::Undecided | Copies::Replaced);
@@ -46,7 +48,9 @@ impl Absent {
             absent.doubted.push(member.name.clone());
         }
 
-        absent.doubted.retain(|_| is_doubted);
+        if !is_doubted {
+            absent.doubted.clear();
+        }
         absent.is_open &= absent.doubted.len() > 1;
         absent.is_undecided &= absent.is_open && absent.with_last_copies.is_empty();
         absent

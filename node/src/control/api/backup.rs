@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use zmesh_core::disk::{Restored, Rows};
 
 use super::absent::{Absent, is_unreachable};
-use super::elsewhere::{ask_all, with_query};
 use super::missing::awaited;
-use super::{Answer, Asked, Stopping, hash_text};
+use super::remote::{ask_all, with_query};
+use super::{Answer, SharedState, Stopping, hash_text};
 use crate::control::Shared;
 use crate::driver::Driver;
 use crate::events::wall_clock_ms;
@@ -83,7 +83,7 @@ fn malformed(text: impl std::fmt::Display) -> Response {
 }
 
 /// Lists the nodes of a backup, if no tasks or values are moving between them.
-pub(super) async fn plan(State(shared): Asked, Query(query): Query<PlanQuery>) -> Answer {
+pub(super) async fn plan(State(shared): SharedState, Query(query): Query<PlanQuery>) -> Answer {
     let path = format!("/api/v1/backup-here?partial={}", query.partial);
     let others = ask_all(shared.others(), Method::GET, path);
     let (own, mut all) = tokio::join!(own_plan(&shared, query.partial), others);
@@ -114,7 +114,10 @@ fn is_doubt_ending(plan: &report::BackupPlan) -> bool {
         && nodes().any(|it| it.missing.len() > 1)
 }
 
-pub(super) async fn plan_here(State(shared): Asked, Query(query): Query<PlanQuery>) -> Answer {
+pub(super) async fn plan_here(
+    State(shared): SharedState,
+    Query(query): Query<PlanQuery>,
+) -> Answer {
     Ok(Json(own_plan(&shared, query.partial).await?).into_response())
 }
 
@@ -128,7 +131,7 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
         .filter(|it| it.is_live() && !is_unreachable(it));
     let is_steady = live
         .clone()
-        .all(|it| it.in_view() || it.standby().is_some() && !it.leaving);
+        .all(|member| member.in_view() || (member.standby().is_some() && !member.leaving));
     // The incarnation is included, because it changes if a member was declared dead in the
     // meantime.
     let mut live: Vec<_> = live
@@ -139,12 +142,12 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
     let ask = move |driver: &Driver| {
         driver.input(|core, now| {
             let absent = Absent::judge(&view, core);
-            let mut last = core.absences().disks().clone();
-            last.extend(awaited(core).into_iter().chain(absent.with_last_copies));
-            last.extend(core.absences().outdated());
-            let waits = absent.is_undecided && last.is_empty() && !partial;
-            let size = core.backup_size(now).filter(|_| !waits);
-            (size, absent.doubted, Vec::from_iter(last))
+            let mut not_returned = core.absences().disks().clone();
+            not_returned.extend(awaited(core).into_iter().chain(absent.with_last_copies));
+            not_returned.extend(core.absences().outdated());
+            let must_wait = absent.is_undecided && not_returned.is_empty() && !partial;
+            let size = core.backup_size(now).filter(|_| !must_wait);
+            (size, absent.doubted, Vec::from_iter(not_returned))
         })
     };
 
@@ -168,7 +171,7 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
 }
 
 /// One page of the backup of this node, or of the node that the query names.
-pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -> Answer {
+pub(super) async fn page(State(shared): SharedState, Query(query): Query<PageQuery>) -> Answer {
     if let Some(name) = query.node.filter(|it| *it != shared.name) {
         let Some(other) = shared.others().into_iter().find(|it| it.name == name) else {
             return Ok(unavailable(format!("{name} has gone")));
@@ -209,7 +212,7 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
 /// Restores a part of a backup at all nodes. Repeats until each task and topic of the part was
 /// accepted by exactly one owner.
 pub(super) async fn restore(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<PartQuery>,
     body: Bytes,
 ) -> Answer {
@@ -229,9 +232,9 @@ pub(super) async fn restore(
         let (own, others) = tokio::join!(add(&shared, part.clone(), query.again), join_all(others));
         let mut round = Restored::default();
         let mut queues = BTreeSet::new();
-        for it in own?.into_iter().chain(others.into_iter().flatten()) {
-            round.add(it.counts);
-            queues.extend(it.queues);
+        for accepted in own?.into_iter().chain(others.into_iter().flatten()) {
+            round.add(accepted.counts);
+            queues.extend(accepted.queues);
         }
 
         all.repeat(round);
@@ -253,7 +256,7 @@ pub(super) async fn restore(
 
 /// Restores a part at this node, on behalf of the node that received the operator's request.
 pub(super) async fn restore_here(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<PartQuery>,
     body: Bytes,
 ) -> Answer {

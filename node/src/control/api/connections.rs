@@ -13,7 +13,7 @@ use zmesh_core::pubsub::{ClientStats, LaneStats};
 use zmesh_core::text;
 use zmesh_core::workers::OutboundStats;
 
-use super::{Answer, Asked, Stopping};
+use super::{Answer, SharedState, Stopping};
 use crate::driver::{ClientInfo, Driver};
 use crate::report::current as report;
 use crate::zmtp::CloseReason;
@@ -27,14 +27,17 @@ const NAMES_LISTED: usize = 5;
 const NAME_BYTES: usize = 255;
 
 /// How long a subscriber stays listed as slow after one of its messages was dropped.
-const LATELY: Time = Time::from_secs(60);
+const RECENT_DROP_WINDOW: Time = Time::from_secs(60);
 
 #[derive(Deserialize)]
 pub(super) struct ListQuery {
     id: Option<u32>,
 }
 
-pub(super) async fn connections(State(shared): Asked, Query(query): Query<ListQuery>) -> Answer {
+pub(super) async fn connections(
+    State(shared): SharedState,
+    Query(query): Query<ListQuery>,
+) -> Answer {
     let ask = move |driver: &Driver| report::Connections {
         connections: match query.id {
             Some(id) => Vec::from_iter(find_connection(driver, ClientId(id))),
@@ -54,7 +57,10 @@ pub(super) struct ClientQuery {
 }
 
 /// Closes a client's connection, and returns its last state.
-pub(super) async fn disconnect(State(shared): Asked, Query(query): Query<ClientQuery>) -> Answer {
+pub(super) async fn disconnect(
+    State(shared): SharedState,
+    Query(query): Query<ClientQuery>,
+) -> Answer {
     let id = ClientId(query.id);
     let close = move |driver: &Driver| {
         let connection = find_connection(driver, id)?;
@@ -73,7 +79,7 @@ pub(super) async fn disconnect(State(shared): Asked, Query(query): Query<ClientQ
     })
 }
 
-pub(super) async fn endpoints(State(shared): Asked) -> Answer {
+pub(super) async fn endpoints(State(shared): SharedState) -> Answer {
     let endpoints = shared
         .data
         .ask(Driver::endpoint_reports)
@@ -91,9 +97,12 @@ pub(super) fn find_connection(driver: &Driver, id: ClientId) -> Option<report::C
 /// For how long the oldest message in a subscriber's queue has waited. The messages of a passive
 /// subscriber wait on purpose, until another node has delivered them.
 fn lag(stats: &ClientStats, now: Time) -> Option<Time> {
-    let is_active = stats.name.as_ref().is_none_or(|(_, delivers)| *delivers);
-    let since = stats.waiting_since.filter(|_| is_active)?;
-    Some(now.saturating_sub(since))
+    let is_passive = stats.name.as_ref().is_some_and(|(_, delivers)| !delivers);
+    if is_passive {
+        return None;
+    }
+
+    Some(now.saturating_sub(stats.waiting_since?))
 }
 
 /// The age of the oldest message in the queue of any subscriber.
@@ -113,15 +122,16 @@ pub(in crate::control) fn longest_lag(driver: &Driver) -> Time {
 pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
     let now = driver.now();
     let clients = driver.clients.borrow();
-    let lately = |at: &Time| now.saturating_sub(*at) < LATELY;
+    let is_recent = |at: &Time| now.saturating_sub(*at) < RECENT_DROP_WINDOW;
     let slow = clients.iter().filter_map(|(id, info)| {
         let stats = driver.read(|core| core.router().client_stats(*id))?;
         let drops = stats.lanes.iter().filter_map(|lane| lane.dropped_at);
-        let slow = stats.full_since.is_some() || drops.max().as_ref().is_some_and(lately);
+        let is_overflowing =
+            stats.full_since.is_some() || drops.max().as_ref().is_some_and(is_recent);
         let is_stuck = info.connection.borrow().stuck_since().is_some();
         let lag = lag(&stats, now).unwrap_or_default();
         let is_late = lag.as_secs_f64() >= report::Connection::LATE_SECONDS;
-        (slow || is_stuck || is_late).then(|| describe(driver, *id, info, &stats))
+        (is_overflowing || is_stuck || is_late).then(|| describe(driver, *id, info, &stats))
     });
 
     let mut slow: Vec<report::Connection> = slow.collect();

@@ -7,7 +7,7 @@ use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
 
-use super::{Answer, Asked, Stopping};
+use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
 
 /// The longest time that an answer may wait for the end of the drain.
@@ -21,12 +21,12 @@ pub(super) struct DrainQuery {
 }
 
 /// Reports the progress of the drain.
-pub(super) async fn drain(State(shared): Asked, Query(query): Query<DrainQuery>) -> Answer {
+pub(super) async fn drain(State(shared): SharedState, Query(query): Query<DrainQuery>) -> Answer {
     drain_report(&shared, Duration::from_secs(query.wait).min(LONGEST_WAIT)).await
 }
 
 /// Starts the drain. A second request has no effect.
-pub(super) async fn begin_drain(State(shared): Asked) -> Answer {
+pub(super) async fn begin_drain(State(shared): SharedState) -> Answer {
     shared.drain.begin();
     drain_report(&shared, Duration::ZERO).await
 }

@@ -12,7 +12,7 @@ use zmesh_core::pubsub::READ_TICK;
 use zmesh_core::text;
 use zmesh_core::wire::edges::waits::Reason;
 
-use super::{Answer, Asked, Stopping};
+use super::{Answer, SharedState, Stopping};
 use crate::driver::Driver;
 use crate::findings::edge_name;
 use crate::metrics::{
@@ -24,19 +24,19 @@ use crate::report::current::{Edges, Member};
 /// How long a request waits for the values of the hub.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(in crate::control) async fn list(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn list(State(shared): SharedState) -> Answer {
     let report = shared.data.ask(|driver| driver.edges_report(usize::MAX));
     Ok(Json(report.await.ok_or(Stopping)?).into_response())
 }
 
 #[derive(Deserialize)]
-pub(in crate::control) struct Named {
+pub(in crate::control) struct NameQuery {
     name: String,
 }
 
 pub(in crate::control) async fn forget(
-    State(shared): Asked,
-    Query(Named { name }): Query<Named>,
+    State(shared): SharedState,
+    Query(NameQuery { name }): Query<NameQuery>,
 ) -> Answer {
     let forget = move |driver: &Driver| driver.input(|core, now| core.forget_edge(&name, now));
     if shared.data.ask(forget).await.ok_or(Stopping)? == 0 {
@@ -47,39 +47,40 @@ pub(in crate::control) async fn forget(
 }
 
 #[derive(Default, Deserialize)]
-struct Prefixed {
+struct PrefixQuery {
     prefix: String,
 }
 
 /// Delays a request for values until this edge has fetched them from its hub.
 pub(in crate::control) async fn fetch_values(
-    State(shared): Asked,
+    State(shared): SharedState,
     request: Request,
     next: Next,
 ) -> Answer {
-    let Query(Prefixed { prefix }) = Query::try_from_uri(request.uri()).unwrap_or_default();
+    let Query(PrefixQuery { prefix }) = Query::try_from_uri(request.uri()).unwrap_or_default();
     let start = Instant::now();
     while request.uri().path() == "/api/v1/values" {
         let prefix = text::bytes(&prefix).to_vec();
         let fetch = move |driver: &Driver| {
             driver.input(|core, now| {
-                (
-                    core.fetch_values(&prefix, now),
-                    core.uplink().and_then(|it| it.route),
-                )
+                let has_values = core.fetch_values(&prefix, now);
+                let route = core.uplink().and_then(|uplink| uplink.route);
+                (has_values, route)
             })
         };
 
-        let text = match shared.data.ask(fetch).await.ok_or(Stopping)? {
-            (true, _) => break,
-            (false, None) => "the uplink is down, and this edge does not keep these values\n",
-            _ if start.elapsed() >= FETCH_TIMEOUT => {
-                "the hub's values are on their way: ask again\n"
-            }
-            _ => {
-                tokio::time::sleep(READ_TICK).await;
-                continue;
-            }
+        let (has_values, route) = shared.data.ask(fetch).await.ok_or(Stopping)?;
+        if has_values {
+            break;
+        }
+
+        let text = if route.is_none() {
+            "the uplink is down, and this edge does not keep these values\n"
+        } else if start.elapsed() >= FETCH_TIMEOUT {
+            "the hub's values are on their way: ask again\n"
+        } else {
+            tokio::time::sleep(READ_TICK).await;
+            continue;
         };
         return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
     }
@@ -149,8 +150,8 @@ fn copy_waits(metrics: &Metrics, report: &Edges) {
         .chain(report.edges.iter().flat_map(|it| &it.waiting));
     let kinds = Reason::NAMES.map(|it| ["hub", it]).into_iter();
     for labels in kinds.chain([["edge", Reason::Line.name()]]) {
-        let such = all.clone().filter(|it| [&*it.to, &*it.reason] == labels);
-        let longest = such.map(|it| it.seconds).fold(0.0, f64::max);
+        let matching = all.clone().filter(|it| [&*it.to, &*it.reason] == labels);
+        let longest = matching.map(|it| it.seconds).fold(0.0, f64::max);
         metrics.set(&UPLINK_WAIT, &labels, longest);
     }
 }

@@ -12,9 +12,9 @@ use zmesh_core::names::is_reserved;
 use zmesh_core::text;
 use zmesh_partition::{Partition, candidates};
 
-use super::elsewhere::{ask_all, with_query};
+use super::remote::{ask_all, with_query};
 use super::services::name_in;
-use super::{Answer, Asked, Stopping, hash_text, name_of};
+use super::{Answer, SharedState, Stopping, hash_text, name_of};
 use crate::control::Shared;
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -27,7 +27,7 @@ pub(super) struct TopicQuery {
 /// What one node knows about a topic, including its contribution to the totals.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Here {
+struct NodeExplanation {
     #[serde(flatten)]
     node: report::ExplainNode,
     groups: Vec<String>,
@@ -37,12 +37,15 @@ struct Here {
 }
 
 /// Explains the topic with this node's knowledge.
-pub(super) async fn explain_here(State(shared): Asked, Query(query): Query<TopicQuery>) -> Answer {
+pub(super) async fn explain_here(
+    State(shared): SharedState,
+    Query(query): Query<TopicQuery>,
+) -> Answer {
     Ok(Json(here(&shared, query.topic).await.ok_or(Stopping)?).into_response())
 }
 
 /// Explains the topic with the knowledge of all nodes.
-pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery>) -> Answer {
+pub(super) async fn explain(State(shared): SharedState, Query(query): Query<TopicQuery>) -> Answer {
     let topic = query.topic;
     let bytes = text::bytes(&topic);
     if is_reserved(&bytes) && !bytes.starts_with(b"$zmesh.") {
@@ -67,7 +70,7 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
     let own = own.ok_or(Stopping)?;
     let others = others.into_iter().map(|(name, answer)| {
         answer.unwrap_or_else(|error| {
-            let mut silent = Here::default();
+            let mut silent = NodeExplanation::default();
             silent.node.name = name;
             silent.node.error = Some(error);
             silent
@@ -76,12 +79,12 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
 
     let groups = own.groups.clone();
     let kept = own.kept;
-    let mut all: Vec<Here> = others.chain([own]).collect();
+    let mut all: Vec<NodeExplanation> = others.chain([own]).collect();
     all.sort_by(|a, b| a.node.name.cmp(&b.node.name));
 
     let reason = {
         let view = Arc::clone(&view);
-        tokio::task::spawn_blocking(move || why(&view, partition)).await
+        tokio::task::spawn_blocking(move || explain_ownership(&view, partition)).await
     };
     Ok(Json(report::Explain {
         key: text::of(zmesh_partition::key(&bytes)),
@@ -100,52 +103,51 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
     .into_response())
 }
 
-async fn here(shared: &Shared, topic: String) -> Option<Here> {
+async fn here(shared: &Shared, topic: String) -> Option<NodeExplanation> {
     let topic = text::bytes(&topic);
     let partition = Partition::of_topic(&topic);
-    let asked = shared.data.ask(move |driver| {
-        let found = driver.input(|core, now| (core.explain(&topic, now), now));
+    let reply = shared.data.ask(move |driver| {
+        let (explained, now) = driver.input(|core, now| (core.explain(&topic, now), now));
         let clients = driver.clients.borrow();
-        let peers: Vec<String> = found
-            .0
+        let peers: Vec<String> = explained
             .clients
             .iter()
             .filter_map(|id| clients.get(id).map(|client| client.peer.to_string()))
             .collect();
         let followers = driver.read(|core| core.services().followers_of(&topic));
         let is_queue = driver.read(|core| core.queues().queue(&topic).is_some());
-        (found, peers, followers, is_queue)
+        (explained, now, peers, followers, is_queue)
     });
 
-    let ((known, now), clients, followers, work_queue) = asked.await?;
+    let (explained, now, clients, followers, work_queue) = reply.await?;
     let view = Arc::clone(&shared.view.borrow());
     let owner = view.ring.table().owner(partition);
-    let prefixes = known.prefixes.iter();
-    let sends_to = name_in(&view.names(), known.sends_to);
+    let prefixes = explained.prefixes.iter();
+    let sends_to = name_in(&view.names(), explained.sends_to);
     let node = report::ExplainNode {
         name: shared.name.clone(),
         error: None,
         owner: owner.map(|id| name_of(&view, id)).unwrap_or_default(),
         prefixes: prefixes.map(|prefix| describe_prefix(prefix)).collect(),
-        subscribers: known.subscribers as u32,
+        subscribers: explained.subscribers as u32,
         clients,
-        queue_policy: known.policy.name().into(),
-        order: known.order.name().into(),
+        queue_policy: explained.policy.name().into(),
+        order: explained.order.name().into(),
         sends_to,
-        moving: known.moving,
-        undone_messages: known.undone_messages,
-        last_drop: known.last_drop.map(|(reason, at)| report::LastDrop {
+        moving: explained.moving,
+        undone_messages: explained.undone_messages,
+        last_drop: explained.last_drop.map(|(reason, at)| report::LastDrop {
             reason: reason.name().into(),
             seconds_ago: now.saturating_sub(at).as_secs_f64(),
         }),
     };
 
-    let parts = known.groups.iter().filter_map(|it| groups::parts(it));
-    Some(Here {
+    let parts = explained.groups.iter().filter_map(|it| groups::parts(it));
+    Some(NodeExplanation {
         node,
         groups: parts.map(|(group, _)| text::of(group)).collect(),
         followers: followers as u64,
-        kept: known.is_kept,
+        kept: explained.is_kept,
         work_queue,
     })
 }
@@ -160,7 +162,7 @@ fn describe_prefix(prefix: &[u8]) -> String {
 
 /// Explains in words why a node owns a partition. This computes the ring again, which takes some
 /// milliseconds.
-fn why(view: &View, partition: Partition) -> String {
+fn explain_ownership(view: &View, partition: Partition) -> String {
     let table = view.ring.table();
     let on_ring: Vec<zmesh_partition::Member> = table
         .members()

@@ -11,8 +11,8 @@ use axum::response::IntoResponse;
 use serde::{Deserialize, Serialize};
 
 use super::absent::Absent;
-use super::elsewhere::{ask_all, with_query};
-use super::{Answer, Asked, Stopping};
+use super::remote::{ask_all, with_query};
+use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
 use crate::driver::Driver;
 use crate::report::current as report;
@@ -51,7 +51,7 @@ struct Knowledge {
 type Refusal = (StatusCode, String);
 
 /// Makes all nodes forget a member that has gone.
-pub(super) async fn forget(State(shared): Asked, Query(query): Query<NameQuery>) -> Answer {
+pub(super) async fn forget(State(shared): SharedState, Query(query): Query<NameQuery>) -> Answer {
     let name = query.name;
     let start = Instant::now();
     let path = with_query("/api/v1/forget-here", &[("name", &name)]);
@@ -82,17 +82,23 @@ pub(super) async fn forget(State(shared): Asked, Query(query): Query<NameQuery>)
     all.push((shared.name.clone(), Ok(own?)));
     let silent = all
         .into_iter()
-        .filter(|it| it.1 != Ok(true))
-        .map(|it| it.0)
+        .filter(|(_, has_forgotten)| *has_forgotten != Ok(true))
+        .map(|(node, _)| node)
         .collect();
     Ok(Json(report::Forgotten { name, silent }).into_response())
 }
 
-pub(super) async fn knowledge_here(State(shared): Asked, Query(query): Query<NameQuery>) -> Answer {
+pub(super) async fn knowledge_here(
+    State(shared): SharedState,
+    Query(query): Query<NameQuery>,
+) -> Answer {
     Ok(Json(knowledge_at(&shared, &query.name).await?).into_response())
 }
 
-pub(super) async fn forget_here(State(shared): Asked, Query(query): Query<NameQuery>) -> Answer {
+pub(super) async fn forget_here(
+    State(shared): SharedState,
+    Query(query): Query<NameQuery>,
+) -> Answer {
     Ok(Json(forget_at(&shared, &query.name).await?).into_response())
 }
 
@@ -104,12 +110,12 @@ async fn knowledge_at(shared: &Shared, name: &str) -> Result<Knowledge, Stopping
             let members = view.membership.members.iter().map(|it| &it.member);
             let member = members.clone().find(|it| it.name == name);
             let mut gone = core.absences().disks().clone();
-            for it in members {
-                if it.state == zmesh_gossip::State::Dead {
-                    gone.insert(it.name.clone())
-                } else {
-                    it.is_live() && gone.remove(&it.name)
-                };
+            for listed in members {
+                if listed.state == zmesh_gossip::State::Dead {
+                    gone.insert(listed.name.clone());
+                } else if listed.is_live() {
+                    gone.remove(&listed.name);
+                }
             }
 
             let is_dead = member.is_some_and(|it| it.state == zmesh_gossip::State::Dead);
@@ -200,10 +206,8 @@ impl Knowledge {
             );
             (StatusCode::CONFLICT, text)
         } else {
-            let text = format!(
-                "{} has not confirmed that no data is missing: try again",
-                silent?
-            );
+            let node = silent?;
+            let text = format!("{node} has not confirmed that no data is missing: try again");
             (StatusCode::SERVICE_UNAVAILABLE, text)
         };
         Some((status, text + "\n"))

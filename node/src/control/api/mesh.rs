@@ -18,9 +18,9 @@ use zmesh_core::pubsub::{PeerStats, Stats, TopicStats};
 use zmesh_core::{text, values};
 
 use super::connections::slow_connections;
-use super::elsewhere::ask_all;
+use super::remote::ask_all;
 use super::work::{MeshWork, WorkSnapshot, latency};
-use super::{Answer, Asked, Stopping, describe_node, list_members};
+use super::{Answer, SharedState, Stopping, describe_node, list_members};
 use crate::control::Shared;
 use crate::control::findings::Sources;
 use crate::driver::Driver;
@@ -30,14 +30,14 @@ use crate::report::current as report;
 use crate::{clock, metrics};
 
 /// The maximum number of concurrent streams. Each stream gets one answer a second.
-const STREAMS: usize = 64;
+const MAX_STREAMS: usize = 64;
 
 /// The time between two answers of a stream.
-const STREAM_EVERY: Duration = Duration::from_secs(1);
+const STREAM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long an answer is reused. So the nodes are asked twice a second at most, however many
 /// streams there are.
-const FRESH: Duration = Duration::from_millis(500);
+const CACHE_TTL: Duration = Duration::from_millis(500);
 
 /// The most events listed in an answer about the mesh, and in an answer about a node.
 const MESH_EVENTS: usize = 200;
@@ -75,7 +75,7 @@ impl Default for MeshCache {
     fn default() -> Self {
         Self {
             recent: Mutex::default(),
-            streams: Arc::new(Semaphore::new(STREAMS)),
+            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
         }
     }
 }
@@ -141,18 +141,18 @@ fn slow_peers(driver: &Driver, peers: &[PeerStats]) -> Vec<Instance> {
         .collect()
 }
 
-pub(in crate::control) async fn overview(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn overview(State(shared): SharedState) -> Answer {
     Ok(Json(own_overview(&shared).await.ok_or(Stopping)?).into_response())
 }
 
-pub(in crate::control) async fn topics(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn topics(State(shared): SharedState) -> Answer {
     let ask = |driver: &Driver| driver.read(|core| core.router().topics());
     let topics = shared.data.ask(ask).await.ok_or(Stopping)?;
     let topics = topics.iter().map(describe_topic).collect();
     Ok(Json(report::Topics { topics }).into_response())
 }
 
-pub(in crate::control) async fn events(State(shared): Asked) -> Json<report::Events> {
+pub(in crate::control) async fn events(State(shared): SharedState) -> Json<report::Events> {
     Json(report::Events {
         events: shared.events.latest(usize::MAX),
     })
@@ -236,7 +236,7 @@ fn describe_topic(topic: &TopicStats) -> report::Topic {
     }
 }
 
-pub(in crate::control) async fn mesh(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn mesh(State(shared): SharedState) -> Answer {
     let json = latest(&shared).await.ok_or(Stopping)?.json.clone();
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
 }
@@ -244,7 +244,7 @@ pub(in crate::control) async fn mesh(State(shared): Asked) -> Answer {
 /// The answer about the whole mesh. Requests that arrive while it is being built wait for it.
 pub(in crate::control) async fn latest(shared: &Shared) -> Option<Arc<Gathered>> {
     let mut recent = shared.mesh.recent.lock().await;
-    if let Some(last) = recent.back().filter(|it| it.at.elapsed() < FRESH) {
+    if let Some(last) = recent.back().filter(|it| it.at.elapsed() < CACHE_TTL) {
         return Some(Arc::clone(last));
     }
 
@@ -329,9 +329,9 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
 }
 
 /// A stream of answers about the whole mesh, as server-sent events (WHATWG HTML, section 9.2).
-pub(in crate::control) async fn stream(State(shared): Asked) -> Response {
+pub(in crate::control) async fn stream(State(shared): SharedState) -> Response {
     let Ok(permit) = Arc::clone(&shared.mesh.streams).try_acquire_owned() else {
-        let text = format!("there are already {STREAMS} streams: close one of them\n");
+        let text = format!("there are already {MAX_STREAMS} streams: close one of them\n");
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
 
@@ -343,9 +343,9 @@ pub(in crate::control) async fn stream(State(shared): Asked) -> Response {
         _permit: permit,
     };
 
-    let answers = stream::unfold(start, |mut watching| async move {
-        let message = watching.next().await?;
-        Some((Ok::<_, Infallible>(message), watching))
+    let answers = stream::unfold(start, |mut mesh_stream| async move {
+        let message = mesh_stream.next().await?;
+        Some((Ok::<_, Infallible>(message), mesh_stream))
     });
     // Otherwise nginx holds events back.
     ([("x-accel-buffering", "no")], Sse::new(answers)).into_response()
@@ -370,9 +370,9 @@ impl MeshStream {
         if self.shared.guard.borrow().http_tokens() != self.passwords {
             return None;
         }
-        self.due = Instant::now() + STREAM_EVERY;
+        self.due = Instant::now() + STREAM_INTERVAL;
         let json = latest(&self.shared).await?.json.clone();
-        let event = Event::default().event("mesh").retry(STREAM_EVERY);
+        let event = Event::default().event("mesh").retry(STREAM_INTERVAL);
         Some(event.data(str::from_utf8(&json).ok()?))
     }
 }

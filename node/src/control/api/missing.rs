@@ -16,9 +16,9 @@ use zmesh_core::mesh::Coverage;
 use zmesh_core::pubsub::READ_TICK;
 
 use super::backup::MAX_BYTES;
-use super::elsewhere::ask_all;
 use super::forget::confirm;
-use super::{Answer, Asked, Stopping};
+use super::remote::ask_all;
+use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
 use crate::driver::Driver;
 use crate::report::current as report;
@@ -47,7 +47,7 @@ pub(super) fn awaited(core: &Core) -> Vec<String> {
 }
 
 /// The awaited members, plus those whose copies have yet to arrive.
-fn lacking(core: &Core) -> Vec<String> {
+fn awaited_or_unmerged(core: &Core) -> Vec<String> {
     let absences = core.absences();
     absences
         .awaited()
@@ -58,9 +58,14 @@ fn lacking(core: &Core) -> Vec<String> {
 
 /// Turns a success into status 503 if members were awaited or unmerged at the start or the end of
 /// the request. The JSON stays the same, plus the field `missing`.
-pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: Next) -> Answer {
+pub(super) async fn mark_partial(
+    State(shared): SharedState,
+    request: Request,
+    next: Next,
+) -> Answer {
     let start = Instant::now();
-    let ask = |driver: &Driver| driver.read(|core| (core.mesh().coverage(), lacking(core)));
+    let ask =
+        |driver: &Driver| driver.read(|core| (core.mesh().coverage(), awaited_or_unmerged(core)));
     let before = loop {
         let (coverage, names) = shared.data.ask(ask).await.ok_or(Stopping)?;
         if coverage != Coverage::Merging || start.elapsed() >= MERGE_TIMEOUT {
@@ -84,7 +89,8 @@ pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: N
     let json = serde_json::from_slice::<Map<String, Value>>(&body.unwrap_or_default());
     let mut json = json.unwrap_or_default();
     if let Some(Value::Array(silent)) = json.get_mut("silent") {
-        silent.retain(|it| it.as_str().is_none_or(|it| !missing.contains(it)));
+        let is_missing = |node: &Value| node.as_str().is_some_and(|name| missing.contains(name));
+        silent.retain(|node| !is_missing(node));
         silent.extend(missing.iter().cloned().map(Value::from));
     }
     json.insert("missing".into(), missing.into_iter().collect());
@@ -92,7 +98,7 @@ pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: N
 }
 
 /// Makes all nodes stop waiting for absent members.
-pub(super) async fn accept_loss(State(shared): Asked) -> Answer {
+pub(super) async fn accept_loss(State(shared): SharedState) -> Answer {
     let path = "/api/v1/accept-loss-here".into();
     let others = ask_all::<report::AcceptedLoss>(shared.others(), Method::POST, path);
     let (own, others) = tokio::join!(accept_at(&shared), others);
@@ -112,7 +118,7 @@ pub(super) async fn accept_loss(State(shared): Asked) -> Answer {
     Ok(Json(all).into_response())
 }
 
-pub(super) async fn accept_loss_here(State(shared): Asked) -> Answer {
+pub(super) async fn accept_loss_here(State(shared): SharedState) -> Answer {
     Ok(Json(accept_at(&shared).await?).into_response())
 }
 
@@ -127,6 +133,10 @@ async fn accept_at(shared: &Shared) -> Result<report::AcceptedLoss, Stopping> {
         );
     }
     let is_confirmed = confirm(shared, || true).await?;
-    let silent = Vec::from_iter((!is_confirmed).then(|| shared.name.clone()));
+    let silent = if is_confirmed {
+        Vec::new()
+    } else {
+        vec![shared.name.clone()]
+    };
     Ok(report::AcceptedLoss { members, silent })
 }

@@ -13,8 +13,8 @@ use zmesh_core::queues::Operation;
 use zmesh_core::text;
 use zmesh_core::wire::queues::TaskId;
 
-use super::elsewhere::{ask_all, with_query};
-use super::{Answer, Asked, Stopping};
+use super::remote::{ask_all, with_query};
+use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
 use crate::driver::Driver;
 use crate::report::current as report;
@@ -62,37 +62,43 @@ struct DeletedGroup {
 }
 
 /// Stops the deliveries of a queue.
-pub(super) async fn pause(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+pub(super) async fn pause(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
     operate(&shared, &query, "pause").await
 }
 
 /// Ends the pause of a queue.
-pub(super) async fn resume(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+pub(super) async fn resume(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
     operate(&shared, &query, "resume").await
 }
 
 /// Removes the waiting tasks of a queue.
-pub(super) async fn purge(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+pub(super) async fn purge(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
     operate(&shared, &query, "purge").await
 }
 
 /// Removes a queue with all its tasks.
-pub(super) async fn delete(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+pub(super) async fn delete(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
     operate(&shared, &query, "delete").await
 }
 
 /// Gives one dead letter or failed task to workers again.
-pub(super) async fn retry_one(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+pub(super) async fn retry_one(
+    State(shared): SharedState,
+    Query(query): Query<TaskQuery>,
+) -> Answer {
     operate(&shared, &query, "retry").await
 }
 
 /// Removes one dead letter.
-pub(super) async fn discard(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+pub(super) async fn discard(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
     operate(&shared, &query, "discard").await
 }
 
 /// Applies an operation at this node, on behalf of the node that received the operator's request.
-pub(super) async fn operate_here(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+pub(super) async fn operate_here(
+    State(shared): SharedState,
+    Query(query): Query<TaskQuery>,
+) -> Answer {
     match query.operation(query.action.as_deref().unwrap_or_default()) {
         Ok(operation) => {
             let result = operate_at(&shared, &query.queue, operation, query.change).await;
@@ -116,7 +122,7 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     let path = with_query("/api/v1/tasks-here", &parts);
     let start = Instant::now();
     let mut tasks = 0;
-    let mut complete_with = None;
+    let mut confirmed_owner = None;
     let mut has_existed = false;
     loop {
         let others = ask_all::<NodeResult>(shared.others(), Method::POST, path.clone());
@@ -126,44 +132,49 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
 
         let owner = all
             .iter()
-            .filter_map(|it| it.1.as_ref().ok())
-            .find(|it| it.is_owner)
-            .and_then(|it| it.owner);
-        let mut open = Vec::new();
+            .filter_map(|(_, result)| result.as_ref().ok())
+            .find(|result| result.is_owner)
+            .and_then(|result| result.owner);
+        let mut incomplete = Vec::new();
         let mut exists = false;
         for (name, result) in all {
             let mut result = result.unwrap_or_default();
             // Wait for this change instead of starting a new round, which would also remove the
             // tasks pushed meanwhile. On a slow link, each round would then wait for a new change,
             // and no round would complete.
-            while let Some(change) = result.unconfirmed.filter(|_| start.elapsed() < TIMEOUT) {
+            while let Some(change) = result.unconfirmed
+                && start.elapsed() < TIMEOUT
+            {
                 let again = await_change(shared, &name, &path, query, operation, change).await;
                 result.is_complete = again.is_complete;
                 result.unconfirmed = again.unconfirmed;
             }
             tasks += result.tasks;
             exists |= result.exists;
-            open.extend((!result.is_complete || result.owner != owner).then_some(name));
+            if !result.is_complete || result.owner != owner {
+                incomplete.push(name);
+            }
         }
 
         // A second round would retry the task again, if it has failed meanwhile.
-        if matches!(operation, Operation::Retry(_)) && tasks > 0 && open.is_empty() {
+        if matches!(operation, Operation::Retry(_)) && tasks > 0 && incomplete.is_empty() {
             return Ok(completed(&query.queue, operation, tasks, exists));
         }
 
         has_existed |= exists;
         exists |= has_existed && operation == Operation::Delete;
-        let before = std::mem::replace(&mut complete_with, owner.filter(|_| open.is_empty()));
-        if complete_with.is_some() && complete_with == before {
-            return Ok(completed(&query.queue, operation, tasks, exists));
-        }
-        if complete_with.is_some() {
+        let previous_owner = confirmed_owner;
+        confirmed_owner = if incomplete.is_empty() { owner } else { None };
+        if confirmed_owner.is_some() {
+            if confirmed_owner == previous_owner {
+                return Ok(completed(&query.queue, operation, tasks, exists));
+            }
             continue;
         }
         if start.elapsed() >= TIMEOUT {
-            let open = open.join(", ");
+            let incomplete = incomplete.join(", ");
             let text = format!(
-                "{tasks} tasks are changed, but it is not complete at {open}: try again. \
+                "{tasks} tasks are changed, but it is not complete at {incomplete}: try again. \
                  If the queue is moving, wait until `zmesh check` no longer says so\n"
             );
             return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
@@ -189,7 +200,10 @@ async fn await_change(
     let mut member = shared.others();
     member.retain(|it| it.name == name);
     let mut answers = ask_all(member, Method::POST, format!("{path}&change={change}")).await;
-    answers.pop().and_then(|it| it.1.ok()).unwrap_or_default()
+    match answers.pop() {
+        Some((_, Ok(result))) => result,
+        _ => NodeResult::default(),
+    }
 }
 
 fn completed(queue: &str, operation: Operation, tasks: u64, exists: bool) -> Response {
@@ -232,21 +246,25 @@ async fn operate_at(
             result.is_complete = shared.data.ask(ask).await?;
         } else {
             let ask = move |driver: &Driver| {
-                driver.input(|it, now| (it.operate(&name, operation, now), it.mesh().me()))
+                driver.input(|core, now| (core.operate(&name, operation, now), core.mesh().me()))
             };
             let (operated, me) = shared.data.ask(ask).await?;
             result.tasks += operated.tasks as u64;
             result.exists |= operated.exists;
             result.is_owner = operated.owner == Some(me);
             result.owner = operated.owner.map(|it| it.0);
-            change = (!operated.is_partial).then_some(operated.change);
+            if !operated.is_partial {
+                change = Some(operated.change);
+            }
         }
         if !result.is_complete {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    result.unconfirmed = change.filter(|_| !result.is_complete);
+    if !result.is_complete {
+        result.unconfirmed = change;
+    }
 
     if result.tasks > 0 {
         tracing::info!(

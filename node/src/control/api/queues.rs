@@ -17,10 +17,10 @@ use zmesh_core::queues::{BlockedTopic, FailingTask, LongestJob, QueueStats};
 use zmesh_core::settings::WARN_AFTER;
 use zmesh_core::text;
 
-use super::elsewhere::ask_all;
+use super::remote::ask_all;
 use super::search::Filter;
 use super::services::{name_in, staff};
-use super::{Answer, Asked, Stopping};
+use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
 use crate::driver::Driver;
 use crate::report::current as report;
@@ -29,12 +29,15 @@ use crate::report::current as report;
 const LISTED: usize = 10_000;
 
 /// Lists the queues that this node owns.
-pub(super) async fn queues_here(State(shared): Asked, Query(filter): Query<Filter>) -> Answer {
+pub(super) async fn queues_here(
+    State(shared): SharedState,
+    Query(filter): Query<Filter>,
+) -> Answer {
     Ok(Json(here(&shared, &filter).await.ok_or(Stopping)?).into_response())
 }
 
 /// Lists the queues of all nodes.
-pub(in crate::control) async fn queues(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn queues(State(shared): SharedState) -> Answer {
     Ok(Json(gather(&shared, &Filter::default()).await?).into_response())
 }
 
@@ -115,18 +118,18 @@ pub(in crate::control) fn describe(
     names: &HashMap<u64, &str>,
     now: Time,
 ) -> report::Queue {
-    let worker = |&(node, client, credit, has): &(_, ClientId, _, usize)| report::Worker {
+    let worker = |&(node, client, credit, in_flight): &(_, ClientId, _, usize)| report::Worker {
         node: name_in(names, node),
         id: client.0.into(),
         credit,
-        outstanding: has as u32,
+        outstanding: in_flight as u32,
     };
 
     let workers: Vec<_> = queue.workers.iter().map(worker).collect();
     let broken = queue
         .workers
         .iter()
-        .filter(|it| queue.broken.contains(&(it.0, it.1)));
+        .filter(|&&(node, client, ..)| queue.broken.contains(&(node, client)));
     let uncopied = queue.unreplicated_since;
     let oldest = queue.oldest;
     let failing = queue.failing.as_ref();
@@ -181,7 +184,7 @@ fn describe_job(
         .workers
         .iter()
         .zip(workers)
-        .find(|(it, _)| (it.0, it.1) == job.worker);
+        .find(|&(&(node, client, ..), _)| (node, client) == job.worker);
     let (node, client) = job.worker;
     let stopping = || report::Worker {
         node: name_in(names, node),
@@ -191,7 +194,7 @@ fn describe_job(
     };
     report::LongestJob {
         id: job.id.shown(0),
-        worker: worker.map_or_else(stopping, |it| it.1.clone()),
+        worker: worker.map_or_else(stopping, |(_, described)| described.clone()),
         seconds: job.age.as_secs_f64(),
         overdue: job.is_overdue,
     }

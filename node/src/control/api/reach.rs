@@ -11,8 +11,8 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::Asked;
-use super::elsewhere::{ask, travel_time};
+use super::SharedState;
+use super::remote::{ask, travel_time};
 use crate::report::current::{Reach, ReachAttempt};
 use crate::zmtp::handshake::{self, Keys};
 
@@ -20,13 +20,13 @@ use crate::zmtp::handshake::{self, Keys};
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How many attempts run at the same time.
-const AT_A_TIME: usize = 256;
+const MAX_CONCURRENT: usize = 256;
 
 /// Tries every address of every other living member.
-pub(super) async fn reach(State(shared): Asked) -> Response {
+pub(super) async fn reach(State(shared): SharedState) -> Response {
     let view = Arc::clone(&shared.view.borrow());
     let members = view.membership.members.iter().map(|it| (it, &it.member));
-    let permits = Arc::new(Semaphore::new(AT_A_TIME));
+    let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
     let keys = shared.guard.borrow().to_nodes();
     let mut attempts = JoinSet::new();
     for (known, member) in members.filter(|(_, member)| member.is_live() && member.id != shared.id)
@@ -59,21 +59,21 @@ async fn attempt(
     permits: Arc<Semaphore>,
     timeout: Duration,
 ) -> ReachAttempt {
-    let begun = Instant::now();
+    let start = Instant::now();
     let mut has_permit = false;
-    let tried = tokio::time::timeout(timeout, async {
+    let outcome = tokio::time::timeout(timeout, async {
         let _permit = permits.acquire_owned().await;
         has_permit = true;
         greet(port, &address, keys).await
     });
-    let error = match tried.await {
+    let error = match outcome.await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(error),
         // The text contains no duration, so that `zmesh doctor` can merge the errors of all
         // members.
         Err(_) if has_permit => Some("no answer in time".into()),
         Err(_) => Some(format!(
-            "not tried: {AT_A_TIME} other addresses were silent"
+            "not tried: {MAX_CONCURRENT} other addresses were silent"
         )),
     };
     ReachAttempt {
@@ -81,7 +81,7 @@ async fn attempt(
         port: port.into(),
         address,
         error,
-        ms: begun.elapsed().as_millis() as u64,
+        ms: start.elapsed().as_millis() as u64,
     }
 }
 

@@ -13,8 +13,8 @@ use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::services::Step;
 use zmesh_core::wire::services::RequestId;
 
-use super::elsewhere::{ask_all, with_query};
-use super::{Answer, Asked, Stopping};
+use super::remote::{ask_all, with_query};
+use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
 use crate::driver::Driver;
 use crate::report::current as report;
@@ -26,7 +26,10 @@ pub(super) struct IdQuery {
 }
 
 /// Lists the steps that this node remembers.
-pub(super) async fn request_here(State(shared): Asked, Query(query): Query<IdQuery>) -> Answer {
+pub(super) async fn request_here(
+    State(shared): SharedState,
+    Query(query): Query<IdQuery>,
+) -> Answer {
     let Some(id) = RequestId::parse(query.id.as_bytes()) else {
         return Ok(no_id());
     };
@@ -35,7 +38,7 @@ pub(super) async fn request_here(State(shared): Asked, Query(query): Query<IdQue
 }
 
 /// Lists the steps that all nodes remember.
-pub(super) async fn request(State(shared): Asked, Query(query): Query<IdQuery>) -> Answer {
+pub(super) async fn request(State(shared): SharedState, Query(query): Query<IdQuery>) -> Answer {
     if query.id.is_empty() {
         let text = "use POST to send a request, or name an earlier one with ?id=\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());

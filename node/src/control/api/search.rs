@@ -10,9 +10,9 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 
 use super::connections::list_connections;
-use super::elsewhere::{ask_all, with_query};
 use super::mesh::latest;
-use super::{Answer, Asked, Stopping};
+use super::remote::{ask_all, with_query};
+use super::{Answer, SharedState, Stopping};
 use super::{queues, services};
 use crate::control::Shared;
 use crate::report::current::{self as report, Finding};
@@ -75,6 +75,13 @@ struct Client {
 /// A sortable numeric column: its name, and a function that reads its value.
 type Column<T> = (&'static str, fn(&T) -> f64);
 
+/// The problems that an item may have. An urgent problem outranks a minor one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Problems {
+    urgent: bool,
+    minor: bool,
+}
+
 /// A queue, a service or a client.
 pub(super) trait Listed: Serialize + Sized + 'static {
     /// The value of the field `about` in findings about this kind of item.
@@ -84,10 +91,9 @@ pub(super) trait Listed: Serialize + Sized + 'static {
     fn name(&self) -> &str;
     fn node(&self) -> &str;
     fn workers(&self) -> &[report::Worker];
-    /// Whether the item may have an urgent problem, and whether it may have a lesser one. This is
-    /// only used for sorting, because a node reports findings for only some of its queues and
-    /// services.
-    fn problems(&self) -> (bool, bool);
+    /// The item's possible problems. They are only used for sorting, because a node reports
+    /// findings for only some of its queues and services.
+    fn problems(&self) -> Problems;
     fn backlog(&self) -> u64;
 
     fn texts(&self) -> impl Iterator<Item = &str> {
@@ -96,7 +102,7 @@ pub(super) trait Listed: Serialize + Sized + 'static {
 }
 
 pub(super) async fn search(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(filter): Query<Filter>,
     Query(query): Query<PageQuery>,
 ) -> Answer {
@@ -167,27 +173,25 @@ impl Filter {
             ("worker", &self.worker),
         ];
         all.into_iter()
-            .filter_map(|it| Some((it.0, it.1.as_ref()?)))
+            .filter_map(|(key, value)| Some((key, value.as_ref()?)))
             .collect()
     }
 
     pub(super) fn matches(&self, item: &impl Listed) -> bool {
-        let has_text = |part: String| item.texts().any(|it| it.to_lowercase().contains(&part));
-        let mut workers = item
-            .workers()
-            .iter()
-            .map(|it| format!("{}@{}", it.id, it.node));
-        self.name.as_ref().is_none_or(|it| it == item.name())
-            && self.node.as_ref().is_none_or(|it| it == item.node())
-            && self
-                .text
-                .as_deref()
-                .map(str::to_lowercase)
-                .is_none_or(has_text)
-            && self
-                .worker
-                .as_ref()
-                .is_none_or(|name| workers.any(|it| it == *name))
+        let has_text = |text: &str| {
+            let text = text.to_lowercase();
+            item.texts().any(|it| it.to_lowercase().contains(&text))
+        };
+        let has_worker = |name: &str| {
+            let mut workers = item.workers().iter();
+            workers.any(|worker| format!("{}@{}", worker.id, worker.node) == name)
+        };
+
+        // A criterion that is not set matches every item.
+        self.name.as_ref().is_none_or(|name| name == item.name())
+            && self.node.as_ref().is_none_or(|node| node == item.node())
+            && self.text.as_deref().is_none_or(has_text)
+            && self.worker.as_deref().is_none_or(has_worker)
     }
 }
 
@@ -206,9 +210,12 @@ impl PageQuery {
         let findings_of = |item: &T| by_name.get(item.name()).map_or(&[][..], Vec::as_slice);
         // Nodes report only some cases of a finding, so findings must not break ties between items
         // with equal problems.
-        let urgency = |item: &T| match item.problems() {
-            (false, false) => (false, by_name.contains_key(item.name())),
-            problems => problems,
+        let urgency = |item: &T| {
+            let mut problems = item.problems();
+            if !problems.urgent && !problems.minor {
+                problems.minor = by_name.contains_key(item.name());
+            }
+            problems
         };
 
         all.retain(|it| filter.matches(it));
@@ -219,10 +226,10 @@ impl PageQuery {
             Some("name") => {}
             Some("node") => all.sort_by(|a, b| a.node().cmp(b.node())),
             Some(name) => {
-                let Some((_, value)) = T::COLUMNS.iter().find(|it| it.0 == name) else {
+                let Some((_, value)) = T::COLUMNS.iter().find(|(column, _)| *column == name) else {
                     let names = T::COLUMNS
                         .iter()
-                        .map(|it| it.0)
+                        .map(|(column, _)| *column)
                         .collect::<Vec<_>>()
                         .join(", ");
                     let text = format!("sort must be one of name, node, {names}\n");
@@ -236,7 +243,8 @@ impl PageQuery {
             all.reverse();
         }
 
-        let sum = |it: &Column<T>| (it.0, all.iter().map(it.1).fold(0.0, |a, b| a + b));
+        let sum =
+            |&(column, value): &Column<T>| (column, all.iter().map(value).fold(0.0, |a, b| a + b));
         let limit = self.limit.unwrap_or(PAGE_ITEMS).min(MAX_PAGE_ITEMS);
         let items: Vec<_> = all.iter().skip(self.offset).take(limit).collect();
         let page = Page {
@@ -278,11 +286,12 @@ impl Listed for report::Queue {
         &self.workers
     }
 
-    fn problems(&self) -> (bool, bool) {
-        (
-            self.paused || self.outage_for_seconds.is_some() || self.dead > 0,
-            self.ready > 0 && self.staff.workers == 0 || self.uncopied_for_seconds.is_some(),
-        )
+    fn problems(&self) -> Problems {
+        let lacks_workers = self.ready > 0 && self.staff.workers == 0;
+        Problems {
+            urgent: self.paused || self.outage_for_seconds.is_some() || self.dead > 0,
+            minor: lacks_workers || self.uncopied_for_seconds.is_some(),
+        }
     }
 
     fn backlog(&self) -> u64 {
@@ -312,8 +321,11 @@ impl Listed for report::Service {
         &self.workers
     }
 
-    fn problems(&self) -> (bool, bool) {
-        (self.failed_per_second > 0.0, self.staff.workers == 0)
+    fn problems(&self) -> Problems {
+        Problems {
+            urgent: self.failed_per_second > 0.0,
+            minor: self.staff.workers == 0,
+        }
     }
 
     fn backlog(&self) -> u64 {
@@ -343,12 +355,12 @@ impl Listed for Client {
         &[]
     }
 
-    fn problems(&self) -> (bool, bool) {
-        let it = &self.connection;
-        (
-            it.full_for_seconds.or(it.stuck_for_seconds).is_some(),
-            it.paused || it.dropped_messages > 0,
-        )
+    fn problems(&self) -> Problems {
+        let connection = &self.connection;
+        Problems {
+            urgent: connection.full_for_seconds.is_some() || connection.stuck_for_seconds.is_some(),
+            minor: connection.paused || connection.dropped_messages > 0,
+        }
     }
 
     fn backlog(&self) -> u64 {
@@ -356,16 +368,23 @@ impl Listed for Client {
     }
 
     fn texts(&self) -> impl Iterator<Item = &str> {
-        let it = &self.connection;
-        [&it.client, &it.name, &it.endpoint]
+        let connection = &self.connection;
+        let optional = [&connection.client, &connection.name, &connection.endpoint];
+        let lists = [
+            &connection.prefixes,
+            &connection.work_queues,
+            &connection.services,
+        ];
+        optional
             .into_iter()
             .flatten()
-            .chain(
-                [&it.prefixes, &it.work_queues, &it.services]
-                    .into_iter()
-                    .flatten(),
-            )
-            .chain([&self.name, &it.peer, &it.socket_type, &it.protocol])
+            .chain(lists.into_iter().flatten())
+            .chain([
+                &self.name,
+                &connection.peer,
+                &connection.socket_type,
+                &connection.protocol,
+            ])
             .map(String::as_str)
     }
 }

@@ -13,8 +13,8 @@ use zmesh_core::text;
 use zmesh_core::wire::services::Code;
 use zmesh_partition::Partition;
 
-use super::elsewhere::ask_all;
-use super::{Answer, Asked, Stopping, name_of};
+use super::remote::ask_all;
+use super::{Answer, SharedState, Stopping, name_of};
 use crate::control::Shared;
 use crate::driver::Driver;
 use crate::gossip::view::View;
@@ -27,12 +27,12 @@ const LISTED: usize = 10_000;
 const NODES_NAMED: usize = 20;
 
 /// Lists the services that this node owns.
-pub(super) async fn services_here(State(shared): Asked) -> Answer {
+pub(super) async fn services_here(State(shared): SharedState) -> Answer {
     Ok(Json(here(&shared).await.ok_or(Stopping)?).into_response())
 }
 
 /// Lists the services of all nodes.
-pub(super) async fn services(State(shared): Asked) -> Answer {
+pub(super) async fn services(State(shared): SharedState) -> Answer {
     Ok(Json(gather(&shared).await?).into_response())
 }
 

@@ -13,8 +13,8 @@ use zmesh_core::queues::Limits;
 use zmesh_core::settings::{RETRY_DELAY, RuleSet};
 use zmesh_core::text;
 
-use super::Asked;
-use super::elsewhere::{ask_all, with_query};
+use super::SharedState;
+use super::remote::{ask_all, with_query};
 use crate::control::Shared;
 use crate::report::current::{EffectiveSetting, EffectiveSettings};
 use crate::settings::{KeyOrigins, NodeConfig, RuleSubject, ServiceRule, WorkQueueRule, units};
@@ -51,7 +51,7 @@ struct Applied<R> {
 }
 
 pub(super) async fn effective(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<SettingsQuery>,
 ) -> Json<EffectiveSettings> {
     let name = text::bytes(&query.name);
@@ -91,7 +91,7 @@ async fn other_absences(
     };
     let mut all = Vec::new();
     // A node of 0.2.2 does not show its settings.
-    for answer in answers.into_iter().flat_map(|it| it.1) {
+    for answer in answers.into_iter().flat_map(|(_, answer)| answer) {
         for mut setting in answer.settings.into_iter().filter(differs) {
             setting.key = format!("{} for consumers at {}", setting.key, answer.node);
             all.push(setting);
@@ -121,7 +121,9 @@ impl AppliedRules {
     fn of_queue(&self, mut name: Vec<u8>) -> Vec<EffectiveSetting> {
         let is_group = name.starts_with(GROUP);
         // All queues of a group share one rule, so the group's name without a prefix is enough.
-        name.extend(is_group.then_some(b' '));
+        if is_group {
+            name.push(b' ');
+        }
 
         let applied = self.work_queues.get(&name);
         let values = queue_values(&applied.rule, is_group);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::mesh::latest;
 use super::search::Listed;
-use super::{Answer, Asked, Stopping};
+use super::{Answer, SharedState, Stopping};
 use crate::control::server::token::ReadOnly;
 use crate::findings::{Finding, Level};
 use crate::report::current as report;
@@ -39,7 +39,7 @@ struct Summary<'a> {
 }
 
 pub(super) async fn summary(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<SummaryQuery>,
     read_only: Option<Extension<ReadOnly>>,
 ) -> Answer {

@@ -16,9 +16,9 @@ use zmesh_core::output::Hop;
 use zmesh_core::text;
 use zmesh_partition::Partition;
 
-use super::elsewhere::ask_all;
 use super::explain::TopicQuery;
-use super::{Answer, Asked, Stopping};
+use super::remote::ask_all;
+use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const TOPIC_BYTES: usize = 4096;
 
 /// How often to check whether the trace message is done.
-const POLL_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Deserialize)]
 pub(super) struct MarkQuery {
@@ -45,7 +45,7 @@ pub(super) struct Hops {
 }
 
 /// Lists the stages of a trace message at this node.
-pub(super) async fn hops(State(shared): Asked, Query(query): Query<MarkQuery>) -> Answer {
+pub(super) async fn hops(State(shared): SharedState, Query(query): Query<MarkQuery>) -> Answer {
     let Ok(id) = u64::from_str_radix(&query.id, 16) else {
         let text = "the id of a trace is made of hexadecimal digits\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());
@@ -55,7 +55,7 @@ pub(super) async fn hops(State(shared): Asked, Query(query): Query<MarkQuery>) -
 }
 
 /// Sends a trace message, and waits until it is done, 5 s at most.
-pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>) -> Answer {
+pub(super) async fn trace(State(shared): SharedState, Query(query): Query<TopicQuery>) -> Answer {
     let topic = query.topic;
     let bytes = text::bytes(&topic);
     if bytes.len() > TOPIC_BYTES || is_reserved(&bytes) {
@@ -84,9 +84,10 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
             .find(|hop| hop.what == what)
             .map(|hop| hop.at_us)
     };
-    let done_us = time_of("taken")
-        .zip(time_of("done"))
-        .map(|(taken, done)| done.saturating_sub(taken));
+    let done_us = match (time_of("taken"), time_of("done")) {
+        (Some(taken), Some(done)) => Some(done.saturating_sub(taken)),
+        _ => None,
+    };
     Ok(Json(report::Trace {
         partition,
         topic,
@@ -102,18 +103,18 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
 /// Sends the trace message. Returns its stages at this node when it is done or the time has run
 /// out.
 async fn send(shared: &Shared, id: u64, topic: Vec<u8>) -> Option<Vec<report::Hop>> {
-    let give = move |driver: &crate::driver::Driver| {
+    let inject = move |driver: &crate::driver::Driver| {
         driver.handle(Input::Trace { id, topic: &topic });
     };
-    shared.data.ask(give).await?;
-    let until = tokio::time::Instant::now() + TIMEOUT;
+    shared.data.ask(inject).await?;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         let hops = hops_here(shared, id).await?;
         let done = hops.iter().any(|hop| hop.what == "done");
-        if done || tokio::time::Instant::now() >= until {
+        if done || tokio::time::Instant::now() >= deadline {
             return Some(hops);
         }
-        tokio::time::sleep(POLL_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -19,9 +19,9 @@ use zmesh_core::wire::PartitionSet;
 use zmesh_partition::PARTITIONS;
 
 use self::page::{Page, split};
-use super::elsewhere::{TIMEOUT, with_query};
 use super::missing::Missing;
-use super::{Answer, Asked, Stopping};
+use super::remote::{TIMEOUT, with_query};
+use super::{Answer, SharedState, Stopping};
 use crate::auth::Grant;
 use crate::control::Shared;
 use crate::control::server::connection::Connection;
@@ -31,7 +31,7 @@ use crate::report::current as report;
 use crate::settings::Right;
 
 /// How many topics one answer lists at most.
-const MOST_LISTED: usize = 10_000;
+const MAX_LISTED: usize = 10_000;
 
 /// How long a request waits for the acks of its deletions.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(8);
@@ -61,13 +61,13 @@ impl ValueQuery {
     }
 
     fn limit(&self) -> usize {
-        self.limit.unwrap_or(MOST_LISTED).clamp(1, MOST_LISTED)
+        self.limit.unwrap_or(MAX_LISTED).clamp(1, MAX_LISTED)
     }
 }
 
 /// Lists the values that this node owns.
 pub(super) async fn values_here(
-    State(shared): Asked,
+    State(shared): SharedState,
     client: Client,
     Query(query): Query<ValueQuery>,
 ) -> Answer {
@@ -81,14 +81,14 @@ pub(super) async fn values_here(
 
 /// Lists the values of all nodes.
 pub(super) async fn values(
-    State(shared): Asked,
+    State(shared): SharedState,
     client: Client,
     grant: Option<Extension<Grant>>,
     Query(query): Query<ValueQuery>,
 ) -> Answer {
     let right = Right::Subscribe;
     let prefix = text::bytes(query.prefix());
-    let rule = grant.and_then(|it| it.0.rule);
+    let rule = grant.and_then(|Extension(grant)| grant.rule);
     if rule.as_ref().is_some_and(|it| !it.allows(right, &prefix)) {
         let text = format!(
             "denied: {}\n",
@@ -112,7 +112,7 @@ pub(super) async fn values(
 
 /// Deletes the values that [`values`] would list.
 pub(super) async fn delete_values(
-    State(shared): Asked,
+    State(shared): SharedState,
     client: Client,
     Query(mut query): Query<ValueQuery>,
 ) -> Answer {
@@ -198,8 +198,12 @@ async fn read(
         ("bytes", &bytes),
     ];
     parts.extend(query.after.as_deref().map(|after| ("after", after)));
-    parts.extend(query.deleting.then_some(("deleting", "true")));
-    parts.extend(query.ages.then_some(("ages", "true")));
+    if query.deleting {
+        parts.push(("deleting", "true"));
+    }
+    if query.ages {
+        parts.push(("ages", "true"));
+    }
 
     let path = with_query("/api/v1/values-here", &parts);
     let start = Instant::now();
@@ -255,20 +259,23 @@ async fn here(
     let wants_ages = query.ages;
     let ask = move |driver: &Driver| {
         driver.input(|core, now| {
-            let read = read(core, &prefix, after.as_deref(), limit, now);
-            let ages = read
-                .0
-                .iter()
-                .filter(|_| wants_ages)
-                .map(|it| &it.0)
-                .filter_map(|it| Some((text::of(it), core.values().age(it, now)?)))
-                .map(|(topic, age)| (topic, age.as_secs_f64()))
-                .collect();
-            (read, ages, core.values().readable())
+            let (topics, next) = read(core, &prefix, after.as_deref(), limit, now);
+            let ages = if wants_ages {
+                topics
+                    .iter()
+                    .filter_map(|(topic, _)| {
+                        Some((text::of(topic), core.values().age(topic, now)?))
+                    })
+                    .map(|(topic, age)| (topic, age.as_secs_f64()))
+                    .collect()
+            } else {
+                Default::default()
+            };
+            (topics, next, ages, core.values().readable())
         })
     };
 
-    let ((topics, next), ages, partitions) = shared.data.ask(ask).await.ok_or(Stopping)?;
+    let (topics, next, ages, partitions) = shared.data.ask(ask).await.ok_or(Stopping)?;
     let page = Page::of_own(topics, next, bytes, &client.account);
     Ok((page.with_ages(ages), partitions))
 }

@@ -14,10 +14,10 @@ use crate::gossip::view::View;
 use crate::report::current as report;
 
 /// How many services, and how many queues, one node reports.
-const OF_A_NODE: usize = 50;
+const NODE_LIST_LIMIT: usize = 50;
 
 /// How many services, and how many queues, an answer about the mesh lists.
-const OF_THE_MESH: usize = 100;
+const MESH_LIST_LIMIT: usize = 100;
 
 /// Requests and tasks at one moment.
 pub(super) struct WorkSnapshot {
@@ -37,10 +37,10 @@ impl WorkSnapshot {
             let queues = core.queues();
             Self {
                 requests: services.stats(),
-                services: services.busiest(OF_A_NODE),
-                asked: services.asked(OF_A_NODE, now),
+                services: services.busiest(NODE_LIST_LIMIT),
+                asked: services.asked(NODE_LIST_LIMIT, now),
                 tasks: queues.stats(),
-                queues: queues.busiest(OF_A_NODE),
+                queues: queues.busiest(NODE_LIST_LIMIT),
                 now,
             }
         })
@@ -134,7 +134,7 @@ impl MeshWork {
             let in_flight = service.waiting + service.staff.outstanding;
             Reverse((in_flight, service.answered_total + failed))
         });
-        services.truncate(OF_THE_MESH);
+        services.truncate(MESH_LIST_LIMIT);
         services.sort_by(|a, b| (&a.name, &a.owner).cmp(&(&b.name, &b.owner)));
 
         let mut queues = self.queues;
@@ -153,7 +153,7 @@ impl MeshWork {
                 queue.ready + queue.given + queue.dead,
             ))
         });
-        queues.truncate(OF_THE_MESH);
+        queues.truncate(MESH_LIST_LIMIT);
         queues.sort_by(|a, b| (&a.name, &a.owner).cmp(&(&b.name, &b.owner)));
         (services, queues)
     }

@@ -64,7 +64,10 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
 
     let mut links = Vec::new();
     for peer in &snapshot.peers {
-        links.extend(names.get(&peer.instance.0).map(|name| Link {
+        let Some(name) = names.get(&peer.instance.0) else {
+            continue;
+        };
+        links.push(Link {
             name,
             is_down: !peer.up,
             is_relayed: snapshot.relayed.contains_key(*name),
@@ -72,12 +75,12 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
             round_trip: snapshot.rtts.get(&peer.instance).copied(),
             connections: peer.sessions,
             sent_bytes: peer.bytes,
-        }));
+        });
     }
     let chosen = choose(&links);
     let is_shown = |name: &str| chosen.as_ref().is_none_or(|it| it.contains(name));
 
-    for (name, total) in totals.iter().filter(|it| is_shown(it.0)) {
+    for (name, total) in totals.iter().filter(|(name, _)| is_shown(name)) {
         metrics.add(&catalogue::LINK_MESSAGES, &[name], total.messages);
         metrics.add(&catalogue::LINK_BYTES, &[name], total.bytes);
         metrics.add(&catalogue::LINK_SESSIONS, &[name], total.sessions);

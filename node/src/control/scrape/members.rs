@@ -24,17 +24,21 @@ pub(super) fn copy_view(metrics: &Metrics, view: &View, shared: &Shared) {
     metrics.set(&catalogue::RING_SHARE, &[], share);
 
     let reason = view.member(shared.id.0).and_then(|it| it.role().reason);
-    for it in Standby::ALL {
-        metrics.set(&catalogue::STANDBY, &[it.name()], flag(reason == Some(*it)));
+    for standby in Standby::ALL {
+        metrics.set(
+            &catalogue::STANDBY,
+            &[standby.name()],
+            flag(reason == Some(*standby)),
+        );
     }
 
     for state in ["alive", "suspect", "dead", "left"] {
-        let those = view
+        let in_state = view
             .membership
             .members
             .iter()
             .filter(|it| state_name(it.member.state) == state);
-        metrics.set(&catalogue::MEMBERS, &[state], those.count() as f64);
+        metrics.set(&catalogue::MEMBERS, &[state], in_state.count() as f64);
     }
 }
 

@@ -95,7 +95,7 @@ fn oldest_items(driver: &Driver) -> [(&'static str, Time); 7] {
     let requests = driver.waiting_requests().into_iter().map(|it| it.age);
     let now = driver.now();
     driver.read(|core| {
-        let pushes = core.queues().waiting_pushes(now).map(|it| it.1);
+        let pushes = core.queues().waiting_pushes(now).map(|(_, waited)| waited);
         [
             ("ack", core.router().longest_ack(now)),
             ("job", core.queues().longest_job()),

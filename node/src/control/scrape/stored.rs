@@ -89,7 +89,7 @@ pub(super) fn copy_named_queues(metrics: &Metrics, snapshot: &Snapshot) {
     for (name, usage) in &snapshot.usage {
         metrics.set(&catalogue::QUEUE_USAGE, &[&text::of(name)], *usage);
     }
-    let usage = snapshot.usage.first().map_or(0.0, |it| it.1);
+    let usage = snapshot.usage.first().map_or(0.0, |(_, usage)| *usage);
     metrics.set(&catalogue::QUEUES_USAGE, &[], usage);
 
     metrics.clear(&catalogue::QUEUE_OLDEST);
@@ -100,7 +100,10 @@ pub(super) fn copy_named_queues(metrics: &Metrics, snapshot: &Snapshot) {
             age.as_secs_f64(),
         );
     }
-    let age = snapshot.ages.first().map_or(0.0, |it| it.1.as_secs_f64());
+    let age = snapshot
+        .ages
+        .first()
+        .map_or(0.0, |(_, age)| age.as_secs_f64());
     metrics.set(&catalogue::TASKS_OLDEST, &[], age);
 
     metrics.clear(&catalogue::QUEUE_TASKS);

@@ -78,8 +78,8 @@ pub(super) fn copy_clients(metrics: &Metrics, snapshot: &Snapshot) {
     }
 
     for state in Endpoint::STATES {
-        let those = snapshot.endpoints.iter().filter(|it| it.state == state);
-        metrics.set(&catalogue::ENDPOINTS, &[state], those.count() as f64);
+        let in_state = snapshot.endpoints.iter().filter(|it| it.state == state);
+        metrics.set(&catalogue::ENDPOINTS, &[state], in_state.count() as f64);
     }
 
     let connections = snapshot.tunnel_connections as f64;

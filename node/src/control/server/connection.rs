@@ -18,14 +18,14 @@ pub(in crate::control) struct Connection {
     pub(in crate::control) socket: Weak<TcpStream>,
     pub(in crate::control) permit: Arc<HttpPermit>,
     pub(in crate::control) account: Arc<Account>,
-    held: Mutex<Held>,
+    state: Mutex<State>,
 }
 
 /// Lives as long as a finite response. Dropping it marks the connection as idle.
 pub(in crate::control) struct Responding(pub(in crate::control) Arc<Connection>);
 
 #[derive(Default)]
-struct Held {
+struct State {
     /// The connection's slot among the connections of the API.
     slot: Option<OwnedSemaphorePermit>,
     /// When the connection got its slot, or its last request.
@@ -47,7 +47,7 @@ impl Connection {
             socket,
             permit: Arc::new(permit),
             account,
-            held: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
@@ -59,43 +59,49 @@ impl Connection {
             socket: Weak::new(),
             permit: Arc::clone(&self.permit),
             account,
-            held: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(in crate::control) fn take_slot(&self, slot: OwnedSemaphorePermit) {
-        self.held().slot = Some(slot);
+        self.state().slot = Some(slot);
         self.note_use();
     }
 
     pub(in crate::control) fn note_use(&self) {
         self.permit.set_busy();
-        self.held().used_at = Some(Instant::now());
+        self.state().used_at = Some(Instant::now());
     }
 
     /// When the connection was last used, or `None` if it has no slot.
     pub(in crate::control) fn slot_used_at(&self) -> Option<Instant> {
-        let held = self.held();
-        held.used_at.filter(|_| held.slot.is_some())
+        let state = self.state();
+        if state.slot.is_some() {
+            state.used_at
+        } else {
+            None
+        }
     }
 
     /// Frees the API slot, so that the connection counts only against `max-connections`, and may
     /// stay open forever. Returns false if `max-connections` has no room for it.
     pub(in crate::control) fn become_client(&self) -> bool {
-        if !self.permit.is_reserved {
-            self.held().slot = None;
+        if self.permit.is_reserved {
+            return false;
         }
-        !self.permit.is_reserved
+
+        self.state().slot = None;
+        true
     }
 
     /// Keeps a session open until the whole response is written, so that a drain waits for the
     /// response.
     pub(in crate::control) fn keep(&self, session: Writer) {
-        self.held().session = Some(session);
+        self.state().session = Some(session);
     }
 }
 

@@ -27,8 +27,8 @@ pub(in crate::control) async fn allow(
 ) -> Response {
     // Drop everything but a bearer token: once the console has asked for the operator's password, a
     // browser adds it automatically.
-    let given = request.headers().get(header::AUTHORIZATION);
-    let scheme = given.and_then(|it| it.as_bytes().get(..7));
+    let authorization = request.headers().get(header::AUTHORIZATION);
+    let scheme = authorization.and_then(|it| it.as_bytes().get(..7));
     if !scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"bearer ")) {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
@@ -53,13 +53,13 @@ pub(in crate::control) async fn allow(
 /// Answers a preflight request. Libraries add their own headers, so all are allowed except
 /// `X-Forwarded-Host`, with which a page could pose as this node's own page.
 fn preflight(request: &Request) -> Response {
-    let asked = request
+    let requested = request
         .headers()
         .get(header::ACCESS_CONTROL_REQUEST_HEADERS)
         .and_then(|it| it.to_str().ok())
         .unwrap_or_default();
     let mut names = vec!["Authorization", "Content-Type", "Idempotency-Key"];
-    names.extend(asked.split(',').map(str::trim));
+    names.extend(requested.split(',').map(str::trim));
     names.retain(|it| !it.is_empty() && !it.eq_ignore_ascii_case(FORWARDED_HOST));
     let names = [(header::ACCESS_CONTROL_ALLOW_HEADERS, names.join(", "))];
     (StatusCode::NO_CONTENT, ALLOWED, names).into_response()

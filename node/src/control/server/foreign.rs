@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::cross_origin::{self, FORWARDED_HOST};
 use crate::control::Shared;
-use crate::control::api::Asked;
+use crate::control::api::SharedState;
 use crate::control::web::{is_for_messages, is_upgrade};
 
 /// With this header, a browser says whether the request comes from a page of the same site.
@@ -35,7 +35,7 @@ enum Foreign {
 /// Refuses requests from foreign pages. This check comes first, because the target of a forwarded
 /// request sees only this node as the sender.
 pub(in crate::control) async fn refuse_foreign(
-    State(shared): Asked,
+    State(shared): SharedState,
     request: Request,
     next: Next,
 ) -> Response {
@@ -97,10 +97,11 @@ fn verdict(shared: &Shared, headers: &HeaderMap, is_safe: bool) -> Result<(), Fo
     let hosts = hosts.unwrap_or_else(PoisonError::into_inner);
     let own = [&shared.name, host_of(&shared.client)];
     let names = own.into_iter().chain(hosts.iter().map(String::as_str));
-    match is_safe {
+    if is_safe {
         // The browser does not let a page read the answers of other sites.
-        true => check_host(address(headers), names),
-        false => check(headers, names),
+        check_host(address(headers), names)
+    } else {
+        check(headers, names)
     }
 }
 
@@ -110,8 +111,8 @@ fn check<'a>(headers: &HeaderMap, names: impl Iterator<Item = &'a str>) -> Resul
     if !headers.contains_key(header::ORIGIN) && !headers.contains_key(SEC_FETCH_SITE) {
         return Ok(());
     }
-    if other_origin(headers).is_some() && !is_own_behind_proxy(headers) || is_of_other_site(headers)
-    {
+    let has_foreign_origin = other_origin(headers).is_some() && !is_own_behind_proxy(headers);
+    if has_foreign_origin || is_of_other_site(headers) {
         return Err(Foreign::Page);
     }
     check_host(page_address(headers).unwrap_or(address(headers)), names)
@@ -124,7 +125,8 @@ fn address(headers: &HeaderMap) -> &str {
 
 fn page_address(headers: &HeaderMap) -> Option<&str> {
     let origin = headers.get(header::ORIGIN)?.to_str().ok()?;
-    Some(origin.split_once("://")?.1)
+    let (_scheme, address) = origin.split_once("://")?;
+    Some(address)
 }
 
 /// Whether the request comes from this node's own page through a proxy that has changed `Host`. The
@@ -155,7 +157,7 @@ fn is_of_other_script(headers: &HeaderMap) -> bool {
     let is_link = headers
         .get("sec-fetch-mode")
         .is_some_and(|it| it == "navigate");
-    other_origin(headers).is_some() || is_of_other_site(headers) && !is_link
+    other_origin(headers).is_some() || (is_of_other_site(headers) && !is_link)
 }
 
 /// Whether a browser may have sent a request. Over plain HTTP, a page that reads its own site sends

@@ -13,10 +13,10 @@ use tokio::net::TcpStream;
 
 use crate::zmtp::local::unread::Account;
 
-pub(in crate::control) struct Socket(
-    pub(in crate::control) Arc<TcpStream>,
-    pub(in crate::control) Arc<Account>,
-);
+pub(in crate::control) struct Socket {
+    pub(in crate::control) stream: Arc<TcpStream>,
+    pub(in crate::control) account: Arc<Account>,
+}
 
 /// Ends all reads and writes of a socket, if it is still open.
 pub(in crate::control) fn close(socket: &Weak<TcpStream>) {
@@ -46,8 +46,8 @@ impl AsyncRead for Socket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let read = || self.0.try_read_buf(buffer).map(drop);
-        retry(|| self.0.poll_read_ready(context), read)
+        let read = || self.stream.try_read_buf(buffer).map(drop);
+        retry(|| self.stream.poll_read_ready(context), read)
     }
 }
 
@@ -65,9 +65,9 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let write = || self.0.try_write_vectored(slices);
-        let written = ready!(retry(|| self.0.poll_write_ready(context), write));
-        self.1.note_progress();
+        let write = || self.stream.try_write_vectored(slices);
+        let written = ready!(retry(|| self.stream.poll_write_ready(context), write));
+        self.account.note_progress();
         Poll::Ready(written)
     }
 
@@ -81,7 +81,7 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         // This fails only if the peer has gone.
-        let _ = SockRef::from(&*self.0).shutdown(Shutdown::Write);
+        let _ = SockRef::from(&*self.stream).shutdown(Shutdown::Write);
         Poll::Ready(Ok(()))
     }
 }

@@ -14,7 +14,7 @@ use base64::prelude::BASE64_STANDARD;
 use super::connection::Connection;
 use crate::auth::{Credential, Guard, NEEDS_PASSWORD};
 use crate::control::Shared;
-use crate::control::api::Asked;
+use crate::control::api::SharedState;
 use crate::control::web::{is_for_messages, parameters};
 use crate::driver::Driver;
 use crate::findings::Refusal;
@@ -22,7 +22,7 @@ use crate::zmtp::CloseReason;
 
 /// Paths for load balancers and Prometheus, which need no password. Without the password, their
 /// answers omit all names that clients have chosen.
-const OPEN: [&str; 3] = ["/livez", "/readyz", "/metrics"];
+const OPEN_PATHS: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 
 /// Marks requests without the password, on paths that need none.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ pub(in crate::control) struct ReadOnly;
 /// Refuses requests without the password. The password can come as a bearer token, or from a
 /// browser's login dialog with any user name. For messages and values, a client's token is enough.
 pub(in crate::control) async fn require_password(
-    State(shared): Asked,
+    State(shared): SharedState,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -49,7 +49,7 @@ pub(in crate::control) async fn require_password(
     let reads_values = (request.method(), request.uri().path()) == (&Method::GET, "/api/v1/values");
     let connection = request.extensions().get::<Arc<Connection>>();
     let peer = connection.map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.peer.ip());
-    if is_for_messages(&request) || is_token && reads_values {
+    if is_for_messages(&request) || (is_token && reads_values) {
         match guard.grant(&credential, peer) {
             Ok(grant) => {
                 request.extensions_mut().insert(grant);
@@ -60,11 +60,11 @@ pub(in crate::control) async fn require_password(
         return next.run(request).await;
     }
 
-    let knows = matches!(&credential, Credential::Password(it) if guard.is_password(it));
-    if knows || guard.takes_plain_nodes() {
+    let has_password = matches!(&credential, Credential::Password(it) if guard.is_password(it));
+    if has_password || guard.takes_plain_nodes() {
         return next.run(request).await;
     }
-    if OPEN.contains(&request.uri().path()) {
+    if OPEN_PATHS.contains(&request.uri().path()) {
         if credential != Credential::None && request.uri().path() == "/metrics" {
             let refusal = Refusal::Scrape(peer.to_canonical().to_string());
             shared.events.refusals().note(refusal, Instant::now());
@@ -116,11 +116,11 @@ async fn unauthorized(
     // A page with a token must not make the browser ask for the password.
     let is_token = matches!(credential, Credential::Token(_));
     let scheme = if is_token { "Bearer" } else { "Basic" };
-    let ask = [(
+    let challenge = [(
         header::WWW_AUTHENTICATE,
         format!("{scheme} realm=\"zmesh\""),
     )];
-    (StatusCode::UNAUTHORIZED, ask, format!("{why}\n")).into_response()
+    (StatusCode::UNAUTHORIZED, challenge, format!("{why}\n")).into_response()
 }
 
 /// The credential of a request. A token wins over a password, because a browser automatically adds
@@ -128,18 +128,19 @@ async fn unauthorized(
 fn credential(guard: &Guard, request: &Request) -> Credential {
     match (
         parameters(request.uri(), "token").next(),
-        given(request.headers()),
+        authorization(request.headers()),
     ) {
         (Some(token), _) => Credential::Token(String::from_utf8_lossy(&token).into()),
-        (_, Some(it)) if it.matches('.').count() == 2 && !guard.is_password(&it) => {
-            Credential::Token(it)
+        (None, Some(secret)) if secret.matches('.').count() == 2 && !guard.is_password(&secret) => {
+            Credential::Token(secret)
         }
-        (_, given) => given.map_or(Credential::None, Credential::Password),
+        (None, Some(password)) => Credential::Password(password),
+        (None, None) => Credential::None,
     }
 }
 
 /// The password in a request.
-fn given(headers: &HeaderMap) -> Option<String> {
+fn authorization(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, rest) = value.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
@@ -160,7 +161,7 @@ mod tests {
     fn given_by(value: &str) -> Option<String> {
         let mut headers = HeaderMap::new();
         headers.insert(header::AUTHORIZATION, value.parse().unwrap());
-        given(&headers)
+        authorization(&headers)
     }
 
     #[test]

@@ -16,7 +16,7 @@ use zmesh_core::names::{DENIED_TOPIC, MAX_PREFIX_BYTES, is_name, is_reserved};
 use super::json::{Encoder, WRITE_BYTES};
 use super::{Caller, Failure, Session, parameters};
 use crate::control::Shared;
-use crate::control::api::Asked;
+use crate::control::api::SharedState;
 use crate::driver::web::{Refusal, STREAM_TOPICS, WebProtocol, WebSocketType};
 use crate::findings;
 use crate::metrics::DENIED;
@@ -28,8 +28,10 @@ use crate::zmtp::local::{Reader, Received};
 /// Browsers reconnect after a second.
 pub(super) const START: &str = "retry: 1000\n\n";
 
+const CONTENT_TYPE: &str = "text/event-stream";
+
 pub(super) const HEADERS: [(&str, &str); 6] = [
-    ("content-type", "text/event-stream"),
+    ("content-type", CONTENT_TYPE),
     ("cache-control", "no-store"),
     ("connection", "close"),
     ("x-content-type-options", "nosniff"),
@@ -52,12 +54,12 @@ struct Events {
 }
 
 pub(in crate::control) async fn subscribe(
-    State(shared): Asked,
+    State(shared): SharedState,
     caller: Caller,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let asked = asked_prefixes(&uri)?;
+    let requested = asked_prefixes(&uri)?;
     let socket = WebSocketType {
         name: "SUB".into(),
         ..WebSocketType::default()
@@ -71,13 +73,13 @@ pub(in crate::control) async fn subscribe(
         &shared,
         caller.connection.peer,
         session.admitted.rule.as_deref(),
-        &asked,
+        &requested,
     )
     .await?;
 
     let mut commands = Vec::new();
     let own = STREAM_TOPICS.map(str::as_bytes).into_iter();
-    for prefix in own.chain(asked.iter().map(Vec::as_slice)) {
+    for prefix in own.chain(requested.iter().map(Vec::as_slice)) {
         put_command(&mut commands, "SUBSCRIBE", prefix);
     }
 
@@ -106,18 +108,22 @@ pub(in crate::control) async fn subscribe(
 }
 
 pub(super) fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
-    let asked = Vec::from_iter(parameters(uri, "prefix"));
+    let requested = Vec::from_iter(parameters(uri, "prefix"));
     let has_group = parameters(uri, "group").next().is_some();
-    let problem = if asked.is_empty() {
+    let problem = if requested.is_empty() {
         "name the topics with ?prefix=, which may be empty for all".into()
-    } else if asked.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
+    } else if requested.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
         format!("a prefix has at most {MAX_PREFIX_BYTES} bytes")
-    } else if has_group || asked.iter().any(|it| it.starts_with(GROUP) || is_name(it)) {
+    } else if has_group
+        || requested
+            .iter()
+            .any(|it| it.starts_with(GROUP) || is_name(it))
+    {
         // Any web page can make a browser send a GET, so a GET must not take messages away from
         // other subscribers.
         "groups and named subscribers need a WebSocket".into()
     } else {
-        return Ok(asked);
+        return Ok(requested);
     };
     Err(Failure::bad_request(problem))
 }
@@ -127,10 +133,10 @@ pub(super) async fn permitted(
     shared: &Shared,
     peer: SocketAddr,
     rule: Option<&ClientRule>,
-    asked: &[Vec<u8>],
+    requested: &[Vec<u8>],
 ) -> Result<Vec<Bytes>, Failure> {
     let mut all = BTreeSet::new();
-    for prefix in asked {
+    for prefix in requested {
         let mut parts = rule.unwrap_or(&ClientRule::ANY).narrowed(prefix);
         let is_own =
             |it: &[u8]| it == DENIED_TOPIC || STREAM_TOPICS.iter().any(|own| own.as_bytes() == it);
@@ -164,12 +170,10 @@ pub(in crate::control) async fn deny(
         .refusals()
         .note(refusal, std::time::Instant::now());
 
-    if shared
+    let should_log = shared
         .data
-        .ask(|driver| driver.should_log("denied over HTTP"))
-        .await
-        == Some(true)
-    {
+        .ask(|driver| driver.should_log("denied over HTTP"));
+    if should_log.await == Some(true) {
         tracing::warn!(
             %peer,
             client,
@@ -193,16 +197,16 @@ pub(super) fn refuse(
     let event = closed_event(&failure);
     let wants_events = headers
         .get(header::ACCEPT)
-        .is_some_and(|it| it == HEADERS[0].1);
-    if failure.0.is_server_error() && wants_events {
+        .is_some_and(|it| it == CONTENT_TYPE);
+    if failure.status.is_server_error() && wants_events {
         Ok((HEADERS, format!("{fields}{START}{event}")).into_response())
     } else {
         Err(failure)
     }
 }
 
-pub(super) fn closed_event(Failure(_, reason, text): &Failure) -> String {
-    let data = serde_json::json!({"reason": reason, "text": text});
+pub(super) fn closed_event(failure: &Failure) -> String {
+    let data = serde_json::json!({"reason": failure.code, "text": failure.text});
     format!("event: closed\ndata: {data}\n\n")
 }
 
@@ -219,10 +223,10 @@ impl Events {
         let mut out = Vec::new();
         loop {
             self.encoder.write(&mut out, WRITE_BYTES);
-            let reader = self.reader.as_mut().filter(|_| out.len() < WRITE_BYTES);
-            let received = match reader {
+            let received = match &mut self.reader {
                 Some(reader) if out.is_empty() => Some(reader.receive().await),
-                reader => reader.and_then(Reader::try_receive).map(Ok),
+                Some(reader) if out.len() < WRITE_BYTES => reader.try_receive().map(Ok),
+                _ => None,
             };
             match received {
                 Some(Ok(Received::Message(frames))) => self.add_message(frames),

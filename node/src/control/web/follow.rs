@@ -22,7 +22,7 @@ use super::events::{HEADERS, START, add_message, closed_event, refuse};
 use super::json::{Encoder, WRITE_BYTES};
 use super::{Caller, Failure, Session};
 use crate::control::Shared;
-use crate::control::api::Asked;
+use crate::control::api::SharedState;
 use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
 use crate::zmtp::local::Received;
 
@@ -49,7 +49,7 @@ struct Page {
 }
 
 pub(in crate::control) async fn follow(
-    State(shared): Asked,
+    State(shared): SharedState,
     caller: Caller,
     uri: Uri,
     headers: HeaderMap,
@@ -120,9 +120,8 @@ impl Events {
             }
             self.encoder.write(&mut out, WRITE_BYTES);
 
-            let session = self.session.as_mut().filter(|_| out.len() < WRITE_BYTES);
-            match (session, &mut self.page) {
-                (Some(session), Some(page)) => {
+            match (&mut self.session, &mut self.page) {
+                (Some(session), Some(page)) if out.len() < WRITE_BYTES => {
                     if !page.encode_next(&mut self.topics, &mut self.encoder) {
                         let next = self.topics.next_question(page.question.topic());
                         ask(session, &self.topics, &[next]).await;
@@ -151,7 +150,7 @@ impl Events {
 impl Page {
     /// Adds the next message, or else the end of the page. Returns whether it was a message.
     fn encode_next(&mut self, topics: &mut Topics, encoder: &mut Encoder) -> bool {
-        let Some((cursor, count)) = self.messages.next().zip(self.messages.next()) else {
+        let (Some(cursor), Some(count)) = (self.messages.next(), self.messages.next()) else {
             self.encode_end(topics, encoder);
             return false;
         };

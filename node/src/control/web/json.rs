@@ -78,14 +78,14 @@ impl Encoder {
         self.raw("]")
     }
 
-    /// A body that is encoded as its client reads. It ends when `refill` adds nothing. `held` lives
-    /// until all is written.
+    /// A body that is encoded as its client reads. It ends when `refill` adds nothing. `guard`
+    /// lives until all is written.
     pub(in crate::control) fn into_body(
         mut self,
-        held: impl Send + Sync + 'static,
+        guard: impl Send + Sync + 'static,
         mut refill: impl FnMut(&mut Self) + Send + 'static,
     ) -> Body {
-        let held = Arc::new(held);
+        let guard = Arc::new(guard);
         let chunks = std::iter::from_fn(move || {
             let mut out = Vec::new();
             while out.len() < WRITE_BYTES && !self.0.is_empty() {
@@ -94,14 +94,16 @@ impl Encoder {
                     refill(&mut self);
                 }
             }
-            (!out.is_empty()).then(|| holding(out.into(), Arc::clone(&held)))
+            (!out.is_empty()).then(|| holding(out.into(), Arc::clone(&guard)))
         });
         Body::from_stream(futures_util::stream::iter(chunks.map(Ok::<_, Infallible>)))
     }
 
     /// Writes until nothing is left, or `out` has at least this many bytes.
-    pub(in crate::control) fn write(&mut self, out: &mut Vec<u8>, enough: usize) {
-        while let Some(part) = self.0.front_mut().filter(|_| out.len() < enough) {
+    pub(in crate::control) fn write(&mut self, out: &mut Vec<u8>, target_len: usize) {
+        while out.len() < target_len
+            && let Some(part) = self.0.front_mut()
+        {
             let rest = match part {
                 Part::Raw(bytes) => {
                     out.extend_from_slice(&bytes.split_to(bytes.len().min(PIECE)));

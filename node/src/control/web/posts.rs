@@ -19,7 +19,7 @@ use super::json::Encoder;
 use super::uploads::Upload;
 use super::{Caller, Failure, Session, check_parameters, parameters};
 use crate::control::Shared;
-use crate::control::api::Asked;
+use crate::control::api::SharedState;
 use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
 use crate::zmtp::frames::put_header;
 use crate::zmtp::local::{Received, Writer};
@@ -43,7 +43,7 @@ struct Command {
 }
 
 pub(in crate::control) async fn publish(
-    State(shared): Asked,
+    State(shared): SharedState,
     caller: Caller,
     request: Request,
 ) -> Result<Response, Failure> {
@@ -57,14 +57,13 @@ pub(in crate::control) async fn publish(
 }
 
 pub(in crate::control) async fn push(
-    State(shared): Asked,
+    State(shared): SharedState,
     caller: Caller,
     request: Request,
 ) -> Result<Response, Failure> {
     let delay = parameters(request.uri(), "delay").next();
-    if delay
-        .as_ref()
-        .is_some_and(|it| it.is_empty() || !it.iter().all(u8::is_ascii_digit))
+    if let Some(delay) = &delay
+        && (delay.is_empty() || !delay.iter().all(u8::is_ascii_digit))
     {
         return Err(Failure::bad_request(
             "the delay is a number of milliseconds",
@@ -88,9 +87,11 @@ pub(in crate::control) async fn push(
         command.frames.insert(2, Vec::new());
     }
 
-    command
-        .frames
-        .extend(delay.or_else(|| is_tracked.then(|| b"0".into())));
+    match delay {
+        Some(delay) => command.frames.push(delay),
+        None if is_tracked => command.frames.push(b"0".into()),
+        None => {}
+    }
     await_turn(&shared).await;
 
     let (ack, _) = exchange(&shared, &caller, command, request).await?;
@@ -104,7 +105,7 @@ pub(in crate::control) async fn push(
 }
 
 pub(in crate::control) async fn cancel(
-    State(shared): Asked,
+    State(shared): SharedState,
     caller: Caller,
     mut request: Request,
 ) -> Result<Response, Failure> {
@@ -112,7 +113,7 @@ pub(in crate::control) async fn cancel(
     let id = parameters(request.uri(), "id").next();
     let id = id.ok_or_else(|| Failure::bad_request("name the task with &id="))?;
     // The id is the last frame of the command.
-    skip(std::mem::replace(request.body_mut(), id.into()));
+    discard_body(std::mem::replace(request.body_mut(), id.into()));
     let (answer, _) = exchange(&shared, &caller, command, request).await?;
     let outcome = answer.first().map(|it| text::of(it)).unwrap_or_default();
     let in_time = outcome == "cancelled";
@@ -120,7 +121,7 @@ pub(in crate::control) async fn cancel(
 }
 
 pub(in crate::control) async fn request(
-    State(shared): Asked,
+    State(shared): SharedState,
     caller: Caller,
     request: Request,
 ) -> Result<Response, Failure> {
@@ -135,7 +136,9 @@ pub(in crate::control) async fn request(
     } else {
         let length: usize = reply.iter().map(Bytes::len).sum();
         headers.insert(header::CONTENT_LENGTH, length.into());
-        reply.into_iter().fold(&mut encoder, Encoder::raw);
+        for frame in reply {
+            encoder.raw(frame);
+        }
         "application/octet-stream"
     };
 
@@ -191,7 +194,7 @@ async fn exchange(
     command: Command,
     request: Request,
 ) -> Result<(Vec<Bytes>, Session), Failure> {
-    let waits = request.headers().contains_key(header::EXPECT);
+    let expects_continue = request.headers().contains_key(header::EXPECT);
     caller.enter(shared)?;
     let (body, length) = measure(request.into_body(), shared.web.uploads.begin()).await?;
 
@@ -204,16 +207,16 @@ async fn exchange(
 
     let limit = shared.web.limits.message_bytes;
     if head.len().saturating_add(length) > limit {
-        if !waits {
-            skip(body);
+        if !expects_continue {
+            discard_body(body);
         }
         let text =
             format!("a message has at most {limit} bytes: send less, or raise --max-message");
-        return Err(Failure(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "too_large".into(),
+        return Err(Failure {
+            status: StatusCode::PAYLOAD_TOO_LARGE,
+            code: "too_large".into(),
             text,
-        ));
+        });
     }
 
     let socket = WebSocketType {
@@ -239,36 +242,36 @@ async fn exchange(
 }
 
 /// The body and its length.
-async fn measure(mut body: Body, mut whole: Upload) -> Result<(Body, usize), Failure> {
+async fn measure(mut body: Body, mut upload: Upload) -> Result<(Body, usize), Failure> {
     if let Some(length) = body.size_hint().exact() {
         return Ok((body, usize::try_from(length).unwrap_or(usize::MAX)));
     }
 
     loop {
-        let next = whole.receive(next_part(&mut body)).await;
+        let next = upload.receive(next_part(&mut body)).await;
         let Some(part) = next.map_err(Refusal::from)?? else {
             break;
         };
-        whole.extend(&part).await;
-        if whole.len() > MAX_CHUNKED_BYTES {
-            skip(body);
+        upload.extend(&part).await;
+        if upload.len() > MAX_CHUNKED_BYTES {
+            discard_body(body);
             let text = "a body of more than 1 MiB needs a Content-Length".into();
-            return Err(Failure(
-                StatusCode::LENGTH_REQUIRED,
-                "too_large".into(),
+            return Err(Failure {
+                status: StatusCode::LENGTH_REQUIRED,
+                code: "too_large".into(),
                 text,
-            ));
+            });
         }
     }
 
-    let length = whole.len();
-    let blocks = whole.into_blocks().map(Ok::<_, Infallible>);
+    let length = upload.len();
+    let blocks = upload.into_blocks().map(Ok::<_, Infallible>);
     Ok((Body::from_stream(stream::iter(blocks)), length))
 }
 
 /// Discards a refused body in the background. Many clients read the response only after they have
 /// sent the whole body.
-fn skip(mut body: Body) {
+fn discard_body(mut body: Body) {
     let skipped = async move { while body.frame().await.is_some_and(|it| it.is_ok()) {} };
     tokio::spawn(tokio::time::timeout(BODY_TIMEOUT, skipped));
 }

@@ -19,7 +19,7 @@ use super::events::{asked_prefixes, permitted};
 use super::{Caller, Failure, Session, parameters};
 use crate::auth::Credential;
 use crate::control::Shared;
-use crate::control::api::Asked;
+use crate::control::api::SharedState;
 use crate::control::server::connection::Connection;
 use crate::driver::web::{STREAM_TOPICS, WebProtocol, WebSocketType};
 use crate::report::Frame;
@@ -27,10 +27,10 @@ use crate::zmtp::frames::put_command;
 use crate::zmtp::local::Received;
 
 /// How many tails a node has at most.
-const TAILS: usize = 64;
+const MAX_TAILS: usize = 64;
 
 /// A tail ends if nobody has asked for it for this long.
-const IDLE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many messages a tail keeps, and how many frames and bytes of each.
 const MESSAGES: usize = 50;
@@ -42,7 +42,7 @@ const MESSAGE_BYTES: usize = 2000;
 pub(super) struct Tails(Mutex<HashMap<u32, Tail>>);
 
 struct Tail {
-    asked_at: Instant,
+    polled_at: Instant,
     /// The prefixes that some node does not know yet.
     pending: BTreeSet<Bytes>,
     received: u64,
@@ -65,7 +65,7 @@ struct Message {
 }
 
 pub(in crate::control) async fn tail(
-    State(shared): Asked,
+    State(shared): SharedState,
     Extension(connection): Extension<Arc<Connection>>,
     uri: Uri,
 ) -> Result<Json<Sample>, Failure> {
@@ -78,7 +78,7 @@ pub(in crate::control) async fn tail(
 }
 
 async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Result<Sample, Failure> {
-    let asked = asked_prefixes(uri)?;
+    let requested = asked_prefixes(uri)?;
     // The request is already authenticated. Use the full password, because the read-only password
     // opens no session.
     let password = shared.guard.borrow().http_tokens().into_iter().next();
@@ -98,26 +98,26 @@ async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Resul
         shared,
         caller.connection.peer,
         session.admitted.rule.as_deref(),
-        &asked,
+        &requested,
     )
     .await?;
 
     let mut commands = Vec::new();
     let own = STREAM_TOPICS.map(str::as_bytes).into_iter();
-    for prefix in own.chain(asked.iter().map(Vec::as_slice)) {
+    for prefix in own.chain(requested.iter().map(Vec::as_slice)) {
         put_command(&mut commands, "SUBSCRIBE", prefix);
     }
     session.writer.send(commands.into()).await;
 
     let id = rand::random::<u32>();
     let mut tails = shared.web.tails.lock();
-    if tails.len() >= TAILS || tails.contains_key(&id) {
-        let text = format!("there are already {TAILS} tails: close one of them");
+    if tails.len() >= MAX_TAILS || tails.contains_key(&id) {
+        let text = format!("there are already {MAX_TAILS} tails: close one of them");
         return Err(Failure::of_code("busy", text));
     }
 
     let tail = tails.entry(id).or_insert(Tail {
-        asked_at: Instant::now(),
+        polled_at: Instant::now(),
         pending: prefixes.into_iter().filter(|it| !is_reserved(it)).collect(),
         received: 0,
         newest: VecDeque::new(),
@@ -128,7 +128,7 @@ async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Resul
 
 async fn follow(shared: Arc<Shared>, id: u32, mut session: Session) {
     let tails = &shared.web.tails;
-    let left = || IDLE.checked_sub(tails.lock().get(&id)?.asked_at.elapsed());
+    let left = || IDLE_TIMEOUT.checked_sub(tails.lock().get(&id)?.polled_at.elapsed());
     let mut idle = pin!(async {
         while let Some(time) = left() {
             tokio::time::sleep(time).await;
@@ -177,7 +177,7 @@ impl Tail {
     }
 
     fn take(&mut self, id: u32) -> Sample {
-        self.asked_at = Instant::now();
+        self.polled_at = Instant::now();
         Sample {
             id,
             ready: self.pending.is_empty(),
@@ -194,10 +194,11 @@ impl Message {
         for frame in all.iter().take(FRAMES) {
             let Some(left) = room.checked_sub(frame.len()) else {
                 // Text that is cut within a character would look binary.
-                let cut = str::from_utf8(&frame[..room])
-                    .err()
-                    .filter(|it| it.error_len().is_none());
-                frames.push(Frame::of(&frame[..cut.map_or(room, |it| it.valid_up_to())]));
+                let end = match str::from_utf8(&frame[..room]) {
+                    Err(error) if error.error_len().is_none() => error.valid_up_to(),
+                    _ => room,
+                };
+                frames.push(Frame::of(&frame[..end]));
                 return Self {
                     frames,
                     truncated: true,

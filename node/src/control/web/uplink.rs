@@ -15,7 +15,7 @@ use tungstenite::protocol::Role;
 
 use super::websocket::{accept_key, is_upgrade, offers, switch};
 use crate::control::Shared;
-use crate::control::api::Asked;
+use crate::control::api::SharedState;
 use crate::control::server::connection::Connection;
 use crate::driver::Phase;
 use crate::driver::web::{WebArrival, WebUplink};
@@ -35,7 +35,7 @@ const FULL: &str = "the node has too many connections: raise its max-connections
 
 /// Serves the subprotocol of uplinks at all paths, and passes other requests on.
 pub(in crate::control) async fn upgrade_uplink(
-    State(shared): Asked,
+    State(shared): SharedState,
     mut request: Request,
     next: Next,
 ) -> Response {

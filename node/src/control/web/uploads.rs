@@ -86,13 +86,13 @@ impl Upload {
     pub(super) async fn extend(&mut self, mut bytes: &[u8]) {
         self.length += bytes.len();
         while !bytes.is_empty() {
-            match self.blocks.last_mut().filter(|it| it.0.len() < BLOCK_BYTES) {
-                Some((block, _)) => {
+            match self.blocks.last_mut() {
+                Some((block, _)) if block.len() < BLOCK_BYTES => {
                     let part;
                     (part, bytes) = bytes.split_at(bytes.len().min(BLOCK_BYTES - block.len()));
                     block.extend_from_slice(part);
                 }
-                None => self.add_block().await,
+                _ => self.add_block().await,
             }
         }
     }
@@ -122,6 +122,6 @@ impl Upload {
     pub(super) fn into_blocks(self) -> impl Iterator<Item = Bytes> {
         let blocks = self.blocks.into_iter();
         let overdraft = Arc::new(self.overdraft);
-        blocks.map(move |(it, permit)| holding(it.into(), (permit, Arc::clone(&overdraft))))
+        blocks.map(move |(block, permit)| holding(block.into(), (permit, Arc::clone(&overdraft))))
     }
 }

@@ -11,10 +11,10 @@ use hyper::upgrade::OnUpgrade;
 use tungstenite::handshake::derive_accept_key;
 use zmesh_core::text;
 
-use super::zws::{Mechanism, Zws};
+use super::zws::{HandshakeFrame, Mechanism, Zws};
 use super::{Caller, Failure, Session, parameters};
 use crate::control::Shared;
-use crate::control::api::Asked;
+use crate::control::api::SharedState;
 use crate::driver::HEADER_TIMEOUT;
 use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
 use crate::zmtp::CloseReason;
@@ -40,7 +40,7 @@ pub(in crate::control) fn is_upgrade(request: &Request) -> bool {
 
 /// Serves WebSockets at all paths, and passes other requests on.
 pub(in crate::control) async fn upgrade(
-    State(shared): Asked,
+    State(shared): SharedState,
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
@@ -52,10 +52,13 @@ pub(in crate::control) async fn upgrade(
     let caller = Caller::from_request_parts(&mut parts, &()).await?;
     let headers = &parts.headers;
     let key = accept_key(headers);
-    let Some((key, upgrade)) = key.zip(parts.extensions.remove::<OnUpgrade>()) else {
+    let (Some(key), Some(upgrade)) = (key, parts.extensions.remove::<OnUpgrade>()) else {
         return Err(Failure::bad_request("this is no WebSocket of version 13"));
     };
-    let Some((protocol, mechanism)) = PROTOCOLS.into_iter().find(|it| offers(headers, it.0)) else {
+    let offered = PROTOCOLS
+        .into_iter()
+        .find(|(protocol, _)| offers(headers, protocol));
+    let Some((protocol, mechanism)) = offered else {
         let text = "ask for the subprotocol ZWS2.0, ZWS2.0/NULL or ZWS2.0/PLAIN";
         return Err(Failure::bad_request(text));
     };
@@ -157,7 +160,7 @@ async fn open(
         let ready = greeting::ready(session.admitted.counterpart, Some(shared.web.limits));
         let bodies = frames(&ready, 0..ready.len()).map(|(_, body)| &ready[body]);
         for body in bodies {
-            zws.send(true, body).await?;
+            zws.send(HandshakeFrame::Command, body).await?;
         }
     }
     Ok(session)
@@ -170,8 +173,8 @@ async fn receive_socket(
 ) -> Result<WebSocketType, CloseReason> {
     let metadata = match zws.mechanism {
         Mechanism::None => {
-            zws.send(false, b"").await?;
-            socket.identity = zws.receive(false).await?.into();
+            zws.send(HandshakeFrame::RoutingId, b"").await?;
+            socket.identity = zws.receive(HandshakeFrame::RoutingId).await?.into();
             return Ok(socket);
         }
         Mechanism::Null => receive_command(zws, b"READY").await?,
@@ -180,7 +183,7 @@ async fn receive_socket(
             let hello = receive_command(zws, b"HELLO").await?;
             let (username, _) = command_parts(&hello).ok_or(CloseReason::BadHandshake)?;
             socket.username = socket.username.or(Some(username.into()));
-            zws.send(true, b"\x07WELCOME").await?;
+            zws.send(HandshakeFrame::Command, b"\x07WELCOME").await?;
             receive_command(zws, b"INITIATE").await?
         }
     };
@@ -193,7 +196,9 @@ async fn receive_socket(
 
 /// The data of the next command, which must have this name.
 async fn receive_command(zws: &mut Zws, name: &[u8]) -> Result<Bytes, CloseReason> {
-    let body = zws.receive(true).await?;
-    let data = command_parts(&body).filter(|it| it.0 == name);
-    Ok(body.slice_ref(data.ok_or(CloseReason::BadHandshake)?.1))
+    let body = zws.receive(HandshakeFrame::Command).await?;
+    match command_parts(&body) {
+        Some((command, data)) if command == name => Ok(body.slice_ref(data)),
+        _ => Err(CloseReason::BadHandshake),
+    }
 }

@@ -40,6 +40,13 @@ pub(super) enum Mechanism {
     Plain,
 }
 
+/// What a frame of the handshake carries.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum HandshakeFrame {
+    Command,
+    RoutingId,
+}
+
 /// An open WebSocket.
 pub(super) struct Zws {
     pub(super) mechanism: Mechanism,
@@ -69,18 +76,24 @@ impl Zws {
     }
 
     /// Sends a command or a routing id of the handshake.
-    pub(super) async fn send(&mut self, is_command: bool, body: &[u8]) -> Result<(), CloseReason> {
-        let flags = if is_command { COMMAND } else { LAST };
+    pub(super) async fn send(
+        &mut self,
+        kind: HandshakeFrame,
+        body: &[u8],
+    ) -> Result<(), CloseReason> {
+        let flags = match kind {
+            HandshakeFrame::Command => COMMAND,
+            HandshakeFrame::RoutingId => LAST,
+        };
         let sent = self.outgoing.send(flags, body).await;
         sent.map_err(|_| CloseReason::PeerClosed)
     }
 
     /// Receives a command or a routing id of the handshake.
-    pub(super) async fn receive(&mut self, is_command: bool) -> Result<Bytes, CloseReason> {
-        let (flags, limit) = if is_command {
-            (COMMAND, MAX_READY_BYTES)
-        } else {
-            (LAST, 256)
+    pub(super) async fn receive(&mut self, kind: HandshakeFrame) -> Result<Bytes, CloseReason> {
+        let (flags, limit) = match kind {
+            HandshakeFrame::Command => (COMMAND, MAX_READY_BYTES),
+            HandshakeFrame::RoutingId => (LAST, 256),
         };
         let mut whole = Vec::new();
         while whole.len() <= limit {
@@ -90,9 +103,10 @@ impl Zws {
             };
             whole.extend_from_slice(&bytes);
             if left == Some(0) {
-                let is_valid = whole.first() == Some(&flags) && whole.len() <= limit;
-                let body = is_valid.then(|| Bytes::from(whole).slice(1..));
-                return body.ok_or(CloseReason::BadHandshake);
+                if whole.first() != Some(&flags) || whole.len() > limit {
+                    break;
+                }
+                return Ok(Bytes::from(whole).slice(1..));
             }
         }
 

@@ -196,18 +196,18 @@ fn absences(facts: Facts) -> Option<Finding> {
         .iter()
         .filter(|it| !lost.contains(it))
         .collect();
-    let says = |names: &[&String], before: &str, after: &str| {
+    let sentence = |names: &[&String], before: &str, after: &str| {
         (!names.is_empty()).then(|| format!("{before}{}{after}", some_of(names)))
     };
     let texts = [
-        says(&awaited, "data may be missing without ", ""),
-        says(
+        sentence(&awaited, "data may be missing without ", ""),
+        sentence(
             &lost,
             "",
             " returned without data that may have no other copy",
         ),
-        says(&ended, "", " ended with data that may have no other copy"),
-        says(&away, "the disks of ", " may have data that the mesh lacks")
+        sentence(&ended, "", " ended with data that may have no other copy"),
+        sentence(&away, "the disks of ", " may have data that the mesh lacks")
             .filter(|_| awaited.is_empty()),
     ];
 
@@ -216,26 +216,32 @@ fn absences(facts: Facts) -> Option<Finding> {
         .flatten()
         .collect::<Vec<_>>()
         .join(", and ");
+    if text.is_empty() {
+        return outdated(&facts.local.outdated).or_else(|| replaced(&facts.local.replaced));
+    }
     // A node that has met nobody cannot know whether its mesh has data. `node_alone` covers that
     // case.
     let awaits_seeds =
         !awaited.is_empty() && awaited.iter().all(|it| node.silent_seeds.contains(it));
-    let kind = [DATA_MISSING, DATA_AT_RISK][usize::from(missing.is_empty())];
-    Some(
-        match (awaited.is_empty(), lost.is_empty() && ended.is_empty()) {
-            _ if text.is_empty() => {
-                return outdated(&facts.local.outdated).or_else(|| replaced(&facts.local.replaced));
-            }
-            _ if awaits_seeds && standby::is_alone(facts.members, node) => return None,
-            _ if awaits_seeds => kind
-                .found(ABSENT, format!("{text}, unless the mesh is new"))
-                .advise("start these seeds, or run `zmesh doctor`"),
-            (true, false) => kind
-                .found(ABSENT, text)
-                .advise("restore a backup, and run `zmesh accept-loss`"),
-            _ => kind.found(ABSENT, text),
-        },
-    )
+    let kind = if missing.is_empty() {
+        DATA_AT_RISK
+    } else {
+        DATA_MISSING
+    };
+    if awaits_seeds {
+        if standby::is_alone(facts.members, node) {
+            return None;
+        }
+        let finding = kind.found(ABSENT, format!("{text}, unless the mesh is new"));
+        return Some(finding.advise("start these seeds, or run `zmesh doctor`"));
+    }
+
+    let finding = kind.found(ABSENT, text);
+    let has_loss = !lost.is_empty() || !ended.is_empty();
+    if awaited.is_empty() && has_loss {
+        return Some(finding.advise("restore a backup, and run `zmesh accept-loss`"));
+    }
+    Some(finding)
 }
 
 fn outdated(names: &[String]) -> Option<Finding> {

@@ -55,8 +55,8 @@ fn of_member(member: &Member) -> Option<Finding> {
         "suspect" => MEMBER_SUSPECT.found(name, format!("{name} is suspect: it does not answer")),
         "dead" => dead(name, "is dead"),
         _ => {
-            let it = standby::explain(member)?;
-            it.kind?.found(name, it.text)
+            let explanation = standby::explain(member)?;
+            explanation.kind?.found(name, explanation.text)
         }
     })
 }

@@ -27,11 +27,15 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     // Skip stray queues if there are many. Their names are payloads, and their findings would hide
     // the others.
     for queue in facts.queues.iter().filter(|it| !(has_many && it.stray)) {
-        found.extend(workers(queue, is_outbox(facts, queue)));
-        found.extend(failing(queue).filter(|_| !is_outbox(facts, queue)));
+        let is_outbox = is_outbox(facts, queue);
+        found.extend(workers(queue, is_outbox));
+        if !is_outbox {
+            found.extend(failing(queue));
+        }
         found.extend(broken_workers(queue));
-        let stuck = stuck(queue).or_else(|| failing_task(queue));
-        found.extend(stuck.filter(|_| !is_outbox(facts, queue)));
+        if !is_outbox {
+            found.extend(stuck(queue).or_else(|| failing_task(queue)));
+        }
         found.extend(of_content(facts, queue));
     }
 
@@ -274,13 +278,13 @@ fn of_content(facts: Facts, queue: &Queue) -> impl Iterator<Item = Finding> {
     });
 
     let full = queue.full.then(|| {
-        let effect = match name.starts_with("$group.") {
-            true => "messages for it are dropped".into(),
-            false if queue.untaken == 0 => "its pushers wait".into(),
-            false => format!(
-                "its pushers wait, with {}",
-                counted(queue.untaken, "more task")
-            ),
+        let effect = if name.starts_with("$group.") {
+            "messages for it are dropped".into()
+        } else if queue.untaken == 0 {
+            "its pushers wait".into()
+        } else {
+            let tasks = counted(queue.untaken, "more task");
+            format!("its pushers wait, with {tasks}")
         };
         QUEUE_FULL.found(name, format!("queue {name} is full, so {effect}"))
     });

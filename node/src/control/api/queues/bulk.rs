@@ -15,8 +15,8 @@ use zmesh_core::queues::{Bulk, BulkAction, Queues};
 use zmesh_core::text;
 
 use crate::control::Shared;
-use crate::control::api::elsewhere::{ask_all, with_query};
-use crate::control::api::{Answer, Asked, Stopping};
+use crate::control::api::remote::{ask_all, with_query};
+use crate::control::api::{Answer, SharedState, Stopping};
 use crate::driver::Driver;
 
 /// After this time, a request starts no further round. The command-line tools wait for 15 s.
@@ -76,7 +76,7 @@ struct Retried {
 
 /// Runs a command at this node, on behalf of the node that received the operator's request.
 pub(in crate::control) async fn here(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
     Ok(Json(run_at(&shared, &query).await.ok_or(Stopping)?).into_response())
@@ -84,18 +84,18 @@ pub(in crate::control) async fn here(
 
 /// Gives all dead letters to workers again.
 pub(in crate::control) async fn retry_dead(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
     if !query.reason.is_empty() {
         return Ok((StatusCode::BAD_REQUEST, TAKES_NO_REASON).into_response());
     }
-    everywhere(&shared, query, Action::RetryDead).await
+    run_on_all_nodes(&shared, query, Action::RetryDead).await
 }
 
 /// Removes dead letters.
 pub(in crate::control) async fn discard(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
     without_id(&shared, query, Action::DiscardDead).await
@@ -103,7 +103,7 @@ pub(in crate::control) async fn discard(
 
 /// Gives dead letters to workers again, or ends the delays of failed tasks.
 pub(in crate::control) async fn retry(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
     let action = if query.failed {
@@ -117,11 +117,11 @@ pub(in crate::control) async fn retry(
 async fn without_id(shared: &Shared, query: BulkQuery, action: Action) -> Answer {
     match query.id {
         Some(_) => Ok((StatusCode::BAD_REQUEST, TAKES_NO_ID).into_response()),
-        None => everywhere(shared, query, action).await,
+        None => run_on_all_nodes(shared, query, action).await,
     }
 }
 
-async fn everywhere(shared: &Shared, mut query: BulkQuery, action: Action) -> Answer {
+async fn run_on_all_nodes(shared: &Shared, mut query: BulkQuery, action: Action) -> Answer {
     query.action = action;
     let end = Instant::now() + TIMEOUT;
     let mut tasks = 0;
@@ -164,7 +164,12 @@ async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
     let mut after = query.after.as_ref().and_then(position).unwrap_or(0);
     let mut tasks = 0;
 
-    while after != END && (after == 0 || is_stored(shared, &queue, Queues::is_acked, end).await?) {
+    while after != END {
+        let is_first_step = after == 0;
+        if !is_first_step && !wait_until_stored(shared, &queue, Queues::is_acked, end).await? {
+            break;
+        }
+
         let name = queue.clone();
         let bulk = query.bulk();
         let step = move |driver: &Driver| {
@@ -197,12 +202,16 @@ async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
         Action::DiscardDead => Queues::is_confirmed,
         Action::RetryDead | Action::RetryFailed => Queues::is_replicated,
     };
-    let is_complete = after == END && is_stored(shared, &queue, test, end).await?;
-    Some(Retried {
+    let is_complete = after == END && wait_until_stored(shared, &queue, test, end).await?;
+    let mut retried = Retried {
         tasks,
-        silent: Vec::from_iter((!is_complete).then(|| shared.name.clone())),
-        next: (!is_complete).then(|| format!("{process}{after}")),
-    })
+        ..Retried::default()
+    };
+    if !is_complete {
+        retried.silent.push(shared.name.clone());
+        retried.next = Some(format!("{process}{after}"));
+    }
+    Some(retried)
 }
 
 impl BulkQuery {
@@ -236,7 +245,7 @@ impl BulkQuery {
 
 /// Waits until the queue's changes so far pass `test`. Returns false if that does not happen before
 /// `end`, and `None` if the node has stopped.
-async fn is_stored(
+async fn wait_until_stored(
     shared: &Shared,
     queue: &Bytes,
     test: fn(&Queues, &[u8], u64) -> bool,

@@ -13,8 +13,8 @@ use zmesh_core::wire::queues::TaskId;
 
 use super::tasks::{ListQuery, Preview, frames_of};
 use crate::control::Shared;
-use crate::control::api::elsewhere::{ask_all, with_query};
-use crate::control::api::{Answer, Asked, Stopping};
+use crate::control::api::remote::{ask_all, with_query};
+use crate::control::api::{Answer, SharedState, Stopping};
 use crate::driver::Driver;
 use crate::report::current as report;
 
@@ -32,7 +32,7 @@ pub(in crate::control) struct PartQuery {
 
 /// Lists the dead letters of a queue at this node.
 pub(in crate::control) async fn here(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<ListQuery>,
 ) -> Answer {
     Ok(Json(list_at(&shared, &query).await.ok_or(Stopping)?).into_response())
@@ -40,7 +40,7 @@ pub(in crate::control) async fn here(
 
 /// Lists the dead letters of a queue at all nodes.
 pub(in crate::control) async fn list(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<ListQuery>,
 ) -> Answer {
     let path = query.at("/api/v1/dead-tasks-here");
@@ -67,7 +67,9 @@ pub(in crate::control) async fn list(
 
     for task in all.tasks.split_off(query.limit().min(all.tasks.len())) {
         all.unlisted += 1;
-        all.unlisted_ids.extend(query.ids.then_some(task.id));
+        if query.ids {
+            all.unlisted_ids.push(task.id);
+        }
     }
     Ok(Json(all).into_response())
 }
@@ -86,7 +88,7 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
 
     let (tasks, count) = shared.data.ask(ask).await?;
     let (listed, unlisted) = tasks.split_at(query.limit().min(tasks.len()));
-    let shape = |task: &DeadTask| {
+    let describe = |task: &DeadTask| {
         let preview = Preview::of(&task.body);
         report::DeadTask {
             id: task.id.shown(0),
@@ -102,7 +104,7 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
 
     let ids = unlisted.iter();
     Some(report::DeadTasks {
-        tasks: listed.iter().map(shape).collect(),
+        tasks: listed.iter().map(describe).collect(),
         silent: Vec::new(),
         matching: Some(count as u64),
         unlisted: (count.saturating_sub(query.offset) - listed.len()) as u64,
@@ -112,7 +114,7 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
 
 /// A part of a dead letter at this node, or `null`.
 pub(in crate::control) async fn part_here(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<PartQuery>,
 ) -> Answer {
     Ok(Json(part_at(&shared, &query).await?).into_response())
@@ -120,7 +122,7 @@ pub(in crate::control) async fn part_here(
 
 /// A part of a dead letter at any node.
 pub(in crate::control) async fn part(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<PartQuery>,
 ) -> Answer {
     if let Some(part) = part_at(&shared, &query).await? {

@@ -13,9 +13,9 @@ use zmesh_core::queues::{RunningTask, WaitingTask};
 use zmesh_core::text;
 
 use crate::control::Shared;
-use crate::control::api::elsewhere::{ask_all, with_query};
+use crate::control::api::remote::{ask_all, with_query};
 use crate::control::api::services::name_in;
-use crate::control::api::{Answer, Asked, Stopping};
+use crate::control::api::{Answer, SharedState, Stopping};
 use crate::driver::Driver;
 use crate::report::current as report;
 use crate::zmtp::frames::frames;
@@ -66,7 +66,7 @@ impl ListQuery {
 
 /// Lists the waiting tasks of a queue at this node.
 pub(in crate::control) async fn waiting_here(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<ListQuery>,
 ) -> Answer {
     Ok(Json(waiting_at(&shared, &query).await.ok_or(Stopping)?).into_response())
@@ -74,7 +74,7 @@ pub(in crate::control) async fn waiting_here(
 
 /// Lists the waiting tasks of a queue at all nodes.
 pub(in crate::control) async fn waiting(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<ListQuery>,
 ) -> Answer {
     let path = query.at("/api/v1/tasks-here");
@@ -97,14 +97,18 @@ async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::Waitin
     let delayed = query.delayed;
     let without_delayed = query.without_delayed;
     let ask = move |driver: &Driver| {
-        driver.read(|core| match delayed {
-            true => core.queues().delayed_tasks(&name, limit, driver.now()),
-            false if without_delayed => core.queues().ready_tasks(&name, limit, driver.now()),
-            false => core.queues().waiting_tasks(&name, limit, driver.now()),
+        driver.read(|core| {
+            if delayed {
+                core.queues().delayed_tasks(&name, limit, driver.now())
+            } else if without_delayed {
+                core.queues().ready_tasks(&name, limit, driver.now())
+            } else {
+                core.queues().waiting_tasks(&name, limit, driver.now())
+            }
         })
     };
 
-    let shape = |task: WaitingTask| {
+    let describe = |task: WaitingTask| {
         let preview = Preview::of(&task.body);
         report::WaitingTask {
             id: task.id.shown(0),
@@ -119,14 +123,20 @@ async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::Waitin
         }
     };
     Some(report::WaitingTasks {
-        tasks: shared.data.ask(ask).await?.into_iter().map(shape).collect(),
+        tasks: shared
+            .data
+            .ask(ask)
+            .await?
+            .into_iter()
+            .map(describe)
+            .collect(),
         silent: Vec::new(),
     })
 }
 
 /// Lists the tasks in flight of a queue at this node.
 pub(in crate::control) async fn running_here(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<ListQuery>,
 ) -> Answer {
     Ok(Json(running_at(&shared, &query).await.ok_or(Stopping)?).into_response())
@@ -134,7 +144,7 @@ pub(in crate::control) async fn running_here(
 
 /// Lists the tasks in flight of a queue at all nodes.
 pub(in crate::control) async fn running(
-    State(shared): Asked,
+    State(shared): SharedState,
     Query(query): Query<ListQuery>,
 ) -> Answer {
     let path = query.at("/api/v1/running-tasks-here");
@@ -157,12 +167,12 @@ async fn running_at(shared: &Shared, query: &ListQuery) -> Option<report::Runnin
     let name = text::bytes(&query.queue);
     let limit = query.limit();
     let ask = move |driver: &Driver| {
-        driver.read(|it| it.queues().running_tasks(&name, limit, driver.now()))
+        driver.read(|core| core.queues().running_tasks(&name, limit, driver.now()))
     };
     let tasks = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
-    let shape = |task: RunningTask| {
+    let describe = |task: RunningTask| {
         let preview = Preview::of(&task.body);
         report::RunningTask {
             id: task.id.shown(0),
@@ -179,7 +189,7 @@ async fn running_at(shared: &Shared, query: &ListQuery) -> Option<report::Runnin
         }
     };
     Some(report::RunningTasks {
-        tasks: tasks.into_iter().map(shape).collect(),
+        tasks: tasks.into_iter().map(describe).collect(),
         silent: Vec::new(),
     })
 }

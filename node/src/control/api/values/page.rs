@@ -48,25 +48,25 @@ struct Head {
 }
 
 impl Page {
-    /// A page of this node's first topics, up to about `enough` bytes.
+    /// A page of this node's first topics, up to about `max_bytes` bytes.
     pub(super) fn of_own(
         mut topics: Vec<Topic>,
         mut next: Option<Bytes>,
-        enough: usize,
+        max_bytes: usize,
         account: &Arc<Account>,
     ) -> Self {
         let mut bytes = 0;
-        let last = topics.iter().position(|(_, messages)| {
+        for (index, (name, messages)) in topics.iter().enumerate() {
             bytes += messages.iter().map(Bytes::len).sum::<usize>();
-            bytes >= enough
-        });
-        if let Some(last) = last.filter(|it| it + 1 < topics.len()) {
-            next = Some(topics[last].0.clone());
-            topics.truncate(last + 1);
+            if bytes >= max_bytes && index + 1 < topics.len() {
+                next = Some(name.clone());
+                topics.truncate(index + 1);
+                break;
+            }
         }
 
         // Track large values separately, so that all readers of a value share its cost.
-        let messages = topics.iter_mut().flat_map(|it| &mut it.1);
+        let messages = topics.iter_mut().flat_map(|(_, messages)| messages);
         for message in messages.filter(|it| it.len() > ARENA_BYTES) {
             bytes -= message.len();
             *message = account.track(std::mem::take(message));
@@ -81,8 +81,9 @@ impl Page {
         let head = body.split_to(line.map_or(bytes, |it| it + 1));
         let head: Head = serde_json::from_slice(&head).ok()?;
         let raw = |it: &String| Bytes::from(text::bytes(it));
-        let whole = |it: &Vec<String>| message(&it.iter().map(raw).collect::<Vec<_>>()).into();
-        let topic = |it: &report::Value| (raw(&it.topic), it.messages.iter().map(whole).collect());
+        let encode =
+            |frames: &Vec<String>| message(&frames.iter().map(raw).collect::<Vec<_>>()).into();
+        let topic = |it: &report::Value| (raw(&it.topic), it.messages.iter().map(encode).collect());
         let mut topics: Vec<Topic> = head.values.values.iter().map(topic).collect();
         for (name, lengths) in head.lengths {
             let take = |length| (length <= body.len()).then(|| body.split_to(length));
@@ -100,8 +101,9 @@ impl Page {
     }
 
     fn charged(topics: Vec<Topic>, next: Option<Bytes>, bytes: usize, to: &Arc<Account>) -> Self {
-        let lists = |it: &Topic| it.0.len() + (it.1.len() + 2) * size_of::<Bytes>();
-        let charges = vec![to.charge(bytes + topics.iter().map(lists).sum::<usize>())];
+        let overhead =
+            |(name, messages): &Topic| name.len() + (messages.len() + 2) * size_of::<Bytes>();
+        let charges = vec![to.charge(bytes + topics.iter().map(overhead).sum::<usize>())];
         Self {
             topics,
             next,
@@ -123,12 +125,15 @@ impl Page {
             charges.extend(page.charges);
         }
 
-        topics.retain(|it: &Topic| next.as_ref().is_none_or(|end| it.0 <= *end));
+        if let Some(end) = &next {
+            topics.retain(|(name, _): &Topic| name <= end);
+        }
         topics.sort_by(|(one, _), (other, _)| one.cmp(other));
         // While a partition moves, two nodes can have it.
         topics.dedup_by(|(one, _), (other, _)| one == other);
         if topics.len() > limit {
-            next = Some(topics[limit - 1].0.clone());
+            let (last_name, _) = &topics[limit - 1];
+            next = Some(last_name.clone());
             topics.truncate(limit);
         }
 
@@ -169,7 +174,8 @@ impl Page {
 
     /// The answer for [`Page::parse`].
     pub(super) fn for_node(self, partitions: PartitionSet) -> Body {
-        let lengths = |it: &Topic| (text::of(&it.0), it.1.iter().map(Bytes::len).collect());
+        let lengths =
+            |(name, messages): &Topic| (text::of(name), messages.iter().map(Bytes::len).collect());
         let head = Head {
             values: report::Values {
                 next: self.next(),
@@ -182,7 +188,7 @@ impl Page {
 
         let mut encoder = Encoder::default();
         encoder.raw(format!("{}\n", json!(head)));
-        for message in self.topics.into_iter().flat_map(|it| it.1) {
+        for message in self.topics.into_iter().flat_map(|(_, messages)| messages) {
             encoder.raw(message);
         }
         encoder.into_body(self.charges, |_| {})
@@ -202,10 +208,11 @@ impl Page {
         encoder.into_body(self.charges, move |encoder| {
             if let Some((index, (name, messages))) = topics.next() {
                 encoder.raw(if index > 0 { "," } else { "" });
-                let age = self
-                    .ages
-                    .first_key_value()
-                    .and_then(|_| self.ages.get(&text::of(&name)));
+                let age = if self.ages.is_empty() {
+                    None
+                } else {
+                    self.ages.get(&text::of(&name))
+                };
                 encoder.raw(r#"{"topic":"#).escaped(name);
                 if let Some(seconds) = age {
                     encoder.raw(format!(r#","age_seconds":{seconds}"#));
@@ -226,8 +233,10 @@ impl Page {
 
 /// The frames of a message.
 pub(super) fn split(message: &Bytes) -> impl Iterator<Item = Bytes> {
-    let bodies = frames(message, 0..message.len()).map(|it| it.1);
-    bodies.map_while(|it| (it.end <= message.len()).then(|| message.slice(it)))
+    let bodies = frames(message, 0..message.len()).map(|(_, range)| range);
+    bodies
+        .take_while(|range| range.end <= message.len())
+        .map(|range| message.slice(range))
 }
 
 #[cfg(test)]
@@ -242,7 +251,7 @@ mod tests {
     }
 
     /// A topic for each letter, with one message of 10 bytes.
-    fn page(letters: &str, enough: usize) -> Page {
+    fn page(letters: &str, max_bytes: usize) -> Page {
         let topic = |it| {
             (
                 vec![it].into(),
@@ -250,17 +259,17 @@ mod tests {
             )
         };
         let topics = letters.bytes().map(topic).collect();
-        Page::of_own(topics, None, enough, &account())
+        Page::of_own(topics, None, max_bytes, &account())
     }
 
     #[test]
     fn a_page_ends_at_the_limit_or_where_the_first_node_has_more() {
-        for (enough, limit, expected, next) in [
+        for (max_bytes, limit, expected, next) in [
             (20, 10, "abcd", Some("d")),
             (99, 2, "ab", Some("b")),
             (99, 5, "abcde", None),
         ] {
-            let merged = Page::merge(vec![page("ade", enough), page("bce", 99)], limit);
+            let merged = Page::merge(vec![page("ade", max_bytes), page("bce", 99)], limit);
             let letters = String::from_iter(merged.topics.iter().map(|it| text::of(&it.0)));
             assert_eq!((&*letters, merged.next().as_deref()), (expected, next));
         }

@@ -34,7 +34,7 @@ impl Query {
         let names = names(uri)?;
         let cursors = cursors(&last_id(uri, headers), names.len())?;
         let topics: Vec<_> = names.into_iter().zip(cursors).collect();
-        if let Some((name, _)) = topics.iter().find(|(name, it)| !is_valid(name, it)) {
+        if let Some((name, _)) = topics.iter().find(|(name, cursor)| !is_valid(name, cursor)) {
             return Err(Failure::bad_request(format!(
                 "the cursor for {} is damaged, or belongs to another topic: use the id of an \
                  event with the same topics in the same order, `now`, or none for the oldest \

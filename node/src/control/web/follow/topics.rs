@@ -15,7 +15,7 @@ pub(super) struct Topics {
     all: Vec<Topic>,
     wants_caught_up: bool,
     /// Whether the client was told that it has caught up, and has had no gap since.
-    has_told: bool,
+    has_notified: bool,
 }
 
 struct Topic {
@@ -68,7 +68,7 @@ impl Topics {
         Self {
             all: all.collect(),
             wants_caught_up: query.wants_caught_up,
-            has_told: false,
+            has_notified: false,
         }
     }
 
@@ -133,7 +133,7 @@ impl Topics {
     pub(super) fn handle_gap(&mut self, topic: usize, cursor: String) {
         self.all[topic].cursor = cursor;
         self.all[topic].progress = Progress::Unplaced;
-        self.has_told = false;
+        self.has_notified = false;
     }
 
     /// Notes the cursor of a topic's end.
@@ -150,9 +150,9 @@ impl Topics {
     /// Whether to tell the client now that it has caught up.
     pub(super) fn take_caught_up(&mut self) -> bool {
         let is_due = self.wants_caught_up
-            && !self.has_told
+            && !self.has_notified
             && self.all.iter().all(|it| it.progress == Progress::CaughtUp);
-        self.has_told |= is_due;
+        self.has_notified |= is_due;
         is_due
     }
 
@@ -164,9 +164,12 @@ impl Topics {
 
     /// Adds the topic to the text of an error, if the stream has several.
     pub(super) fn explain(&self, question: Option<Question>, why: String) -> String {
-        match question.filter(|_| self.all.len() > 1) {
-            Some(it) => format!("topic {}: {why}", text::of(&self.all[it.topic()].name)),
-            None => why,
+        match question {
+            Some(question) if self.all.len() > 1 => {
+                let name = text::of(&self.all[question.topic()].name);
+                format!("topic {name}: {why}")
+            }
+            _ => why,
         }
     }
 }

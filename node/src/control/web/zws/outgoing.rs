@@ -86,7 +86,9 @@ impl Outgoing {
             Received::Message(frames) => frames,
             Received::Command(body) => {
                 return match command_parts(&body) {
-                    Some((b"PING", [_, _, it @ ..])) => self.write_control(Control::Ping, it).await,
+                    Some((b"PING", [_, _, context @ ..])) => {
+                        self.write_control(Control::Ping, context).await
+                    }
                     _ => self.write_message(COMMAND, &body).await,
                 };
             }
@@ -106,7 +108,7 @@ impl Outgoing {
             (fragment, body) = body.split_at(self.fragment_bytes.min(body.len()));
             self.write_frame(OpCode::Data(kind), body.is_empty(), [start, fragment])
                 .await?;
-            if self.pings.has_changed().is_ok_and(|it| it) {
+            if self.pings.has_changed().unwrap_or(false) {
                 self.write_pong().await?;
             }
             if body.is_empty() {

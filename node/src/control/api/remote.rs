@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use zmesh_core::mesh::Instance;
 use zmesh_gossip::Standby;
 
-use super::Asked;
+use super::SharedState;
 use super::backup::MAX_BYTES;
 use crate::control::Shared;
 use crate::driver::{DataHandle, Driver};
@@ -45,11 +45,11 @@ const ANSWER_BYTES: usize = 64 << 20;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How many nodes are asked at the same time.
-const AT_A_TIME: usize = 32;
+const MAX_CONCURRENT: usize = 32;
 
 /// Another living member.
 #[derive(Clone)]
-pub(super) struct Other {
+pub(super) struct RemoteNode {
     pub(super) name: String,
     /// `host:port` of the member's client address.
     pub(super) client: String,
@@ -75,14 +75,14 @@ struct Secret {
 impl Shared {
     /// The other members that take part in operations, sorted by name. Unreachable members are left
     /// out, because they own nothing and nobody waits for them.
-    pub(super) fn others(&self) -> Vec<Other> {
+    pub(super) fn others(&self) -> Vec<RemoteNode> {
         let mut others = self.living_others();
         others.retain(|it| !it.is_unreachable);
         others
     }
 
     /// The other living members, sorted by name.
-    pub(super) fn living_others(&self) -> Vec<Other> {
+    pub(super) fn living_others(&self) -> Vec<RemoteNode> {
         let view = Arc::clone(&self.view.borrow());
         let others = view
             .membership
@@ -91,16 +91,16 @@ impl Shared {
             .map(|it| (it, &it.member))
             .filter(|(_, member)| member.is_live() && member.id != self.id);
         let token = self.guard.borrow().http_tokens().into_iter().next();
-        let known = token.zip(self.guard.borrow().to_nodes());
-        let mut others: Vec<Other> = others
-            .map(|(observed, member)| Other {
+        let credentials = token.zip(self.guard.borrow().to_nodes());
+        let mut others: Vec<RemoteNode> = others
+            .map(|(observed, member)| RemoteNode {
                 timeout: TIMEOUT + travel_time(observed),
                 instance: Instance(member.nonce),
                 is_unreachable: member.standby() == Some(Standby::Unreachable),
                 data: self.data.clone(),
                 name: member.name.clone(),
                 client: member.client.clone(),
-                secret: known.clone().map(|(token, keys)| Secret {
+                secret: credentials.clone().map(|(token, keys)| Secret {
                     link: member.link.clone(),
                     keys,
                     token,
@@ -114,24 +114,24 @@ impl Shared {
 
 /// Sends the same request to all of these nodes. Returns the answers in the same order.
 pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
-    others: Vec<Other>,
+    others: Vec<RemoteNode>,
     method: Method,
     path: String,
 ) -> Vec<(String, Result<T, String>)> {
-    let permits = Arc::new(Semaphore::new(AT_A_TIME));
-    let mut asked = JoinSet::new();
+    let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
+    let mut requests = JoinSet::new();
     for (index, other) in others.into_iter().enumerate() {
         let permits = Arc::clone(&permits);
         let method = method.clone();
         let path = path.clone();
-        asked.spawn(async move {
+        requests.spawn(async move {
             let _permit = permits.acquire_owned().await;
             let answer = ask_for(&other, method, &path).await;
             (index, other.name, answer)
         });
     }
 
-    let mut answers = asked.join_all().await;
+    let mut answers = requests.join_all().await;
     answers.sort_by_key(|(index, _, _)| *index);
     answers
         .into_iter()
@@ -140,7 +140,7 @@ pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
 }
 
 async fn ask_for<T: DeserializeOwned>(
-    other: &Other,
+    other: &RemoteNode,
     method: Method,
     path: &str,
 ) -> Result<T, String> {
@@ -149,7 +149,7 @@ async fn ask_for<T: DeserializeOwned>(
     parse(address, answer)
 }
 
-impl Other {
+impl RemoteNode {
     /// The address and port for requests: the link port if the mesh has a key, otherwise the client
     /// port.
     fn route(&self) -> (&str, Port) {
@@ -177,9 +177,9 @@ impl Other {
         let keys = Some(keys.clone());
         let (_, cipher) = handshake::connect(&mut stream, tunnel::HTTP, keys).await?;
         let cipher = cipher.ok_or(HandshakeError::Encryption)?;
-        let (own, other) = tunnel::pair()?;
-        tokio::spawn(tunnel::carry_bytes(own, stream, cipher));
-        Ok(TcpStream::from_std(other)?)
+        let (tunnel_end, http_end) = tunnel::pair()?;
+        tokio::spawn(tunnel::carry_bytes(tunnel_end, stream, cipher));
+        Ok(TcpStream::from_std(http_end)?)
     }
 
     /// The body of a successful GET. The body may contain a large message.
@@ -193,7 +193,7 @@ impl Other {
             Bytes::new(),
             MAX_BYTES,
         );
-        let (status, body) = within(self.timeout, address, answer).await.ok()?;
+        let (status, body) = with_timeout(self.timeout, address, answer).await.ok()?;
         (status == StatusCode::OK).then(|| body.into())
     }
 
@@ -215,7 +215,7 @@ impl Other {
         body: Bytes,
     ) -> Result<Reply, String> {
         let answer = exchange(&self.client, Some(self), method, path, body, MAX_BYTES);
-        within(TRANSFER_TIMEOUT, self.route().0, answer).await
+        with_timeout(TRANSFER_TIMEOUT, self.route().0, answer).await
     }
 }
 
@@ -230,16 +230,16 @@ fn parse<T: DeserializeOwned>(address: &str, (status, body): Reply) -> Result<T,
 /// One request to another node. Without `other`, it goes straight to the address, unencrypted.
 pub(super) async fn ask(
     address: &str,
-    other: Option<&Other>,
+    other: Option<&RemoteNode>,
     method: Method,
     path: &str,
     timeout: Duration,
 ) -> Result<Reply, String> {
     let answer = exchange(address, other, method, path, Bytes::new(), ANSWER_BYTES);
-    within(timeout, other.map_or(address, |it| it.route().0), answer).await
+    with_timeout(timeout, other.map_or(address, |it| it.route().0), answer).await
 }
 
-async fn within(
+async fn with_timeout(
     timeout: Duration,
     address: &str,
     answer: impl Future<Output = Result<Reply, Failure>>,
@@ -259,7 +259,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 async fn exchange(
     address: &str,
-    other: Option<&Other>,
+    other: Option<&RemoteNode>,
     method: Method,
     path: &str,
     body: Bytes,
@@ -306,7 +306,11 @@ async fn exchange(
 }
 
 /// Forwards a request with `?node=NAME` to that member.
-pub(super) async fn pass_on(State(shared): Asked, request: Request, next: Next) -> Response {
+pub(super) async fn forward_to_node(
+    State(shared): SharedState,
+    request: Request,
+    next: Next,
+) -> Response {
     let (name, rest) = node_of(request.uri());
     let Some(name) = name.filter(|name| *name != shared.name) else {
         return next.run(request).await;
