@@ -88,7 +88,9 @@ static ACCESS: OnceLock<Access> = OnceLock::new();
 
 /// Reads the keys. Call it once, before the first connection.
 pub(crate) fn set(args: &AccessArgs) -> Result<()> {
-    args.tls_ca.as_deref().map(tls::trust).transpose()?;
+    if let Some(path) = &args.tls_ca {
+        tls::trust(path)?;
+    }
     // `zmesh node` reads the same variable, which may list several keys.
     let first = args.key.as_deref().and_then(|it| it.split(',').next());
     let own = first.map(|it| read_secret(Path::new(it))).transpose()?;
@@ -164,15 +166,15 @@ fn check(node: SocketAddr, keys: Keys) -> Result<()> {
     let stream = TcpStream::connect_timeout(&node, TIMEOUT)?;
     stream.set_nonblocking(true)?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let tried = runtime.block_on(async {
+    let result = runtime.block_on(async {
         let mut stream = tokio::net::TcpStream::from_std(stream)?;
-        let shaken = handshake::connect(&mut stream, "DEALER", Some(keys));
-        let shaken = tokio::time::timeout(TIMEOUT, shaken).await;
+        let connected = handshake::connect(&mut stream, "DEALER", Some(keys));
+        let connected = tokio::time::timeout(TIMEOUT, connected).await;
         // A node that joins a mesh responds late; that says nothing about the keys.
-        shaken.map_or(Ok(()), |shaken| shaken.map(drop))?;
+        connected.map_or(Ok(()), |connected| connected.map(drop))?;
         anyhow::Ok(())
     });
-    tried.with_context(|| format!("cannot connect to {node}"))
+    result.with_context(|| format!("cannot connect to {node}"))
 }
 
 /// Fails if a node refuses the keys of this program, or needs some.
@@ -188,7 +190,7 @@ pub(crate) fn expect_accepted(node: SocketAddr) -> Result<()> {
     let is_refused = stream.read_exact(&mut [0; SIGNATURE_BYTES]).is_ok()
         && (stream.read_exact(&mut [0; GREETING_BYTES - SIGNATURE_BYTES]))
             .is_err_and(|it| !matches!(it.kind(), WouldBlock | TimedOut));
-    // That user has the password, so other commands work without a flag.
+    // The node's own user can read its password, so the HTTP commands work without a flag.
     let is_same_user = || node.ip().is_loopback() && local_token::read(node).is_some();
     ensure!(
         !is_refused,

@@ -101,7 +101,7 @@ impl Address {
     /// The first address of the host that accepts connections. It tries again until the timeout.
     pub(crate) fn find(&self, timeout: Duration) -> Result<SocketAddr> {
         let started = Instant::now();
-        let mut is_reported = false;
+        let mut has_reported = false;
         loop {
             let connected = self.try_connect().and_then(|it| Ok((it.peer_addr()?, it)));
             let error = match connected {
@@ -113,9 +113,9 @@ impl Address {
             if waited >= timeout {
                 return Err(self.unreachable_error(&error));
             }
-            if waited >= TIMEOUT && !is_reported {
+            if waited >= TIMEOUT && !has_reported {
                 stderr::print(&format!("waiting for a node at {self} ({error})"));
-                is_reported = true;
+                has_reported = true;
             }
             std::thread::sleep(RETRY_PAUSE);
         }

@@ -43,8 +43,8 @@ pub(crate) fn reach(target: &Target, timeout: Duration) -> Result<()> {
     reach_or(target, timeout, Address::reach_node)
 }
 
-/// Like [`reach`], with this check of one node. Among several, that one may stop or hang, so the
-/// client looks for any.
+/// Like [`reach`], with a custom check for a single node. If there are several nodes, the first may
+/// stop or hang, so any node that accepts the client will do.
 pub(crate) fn reach_or(
     target: &Target,
     timeout: Duration,
@@ -124,7 +124,7 @@ pub(crate) async fn receive(subscription: &mut Subscription) -> Result<Message> 
     }
 }
 
-/// Whether an error is the outcome of a message, and not the lack of one.
+/// Whether an error is the answer to a message, rather than a failure to get an answer.
 pub(crate) fn is_answer(error: &Error) -> bool {
     error.id().is_some() || error.kind() == ErrorKind::BadRequest
 }
@@ -135,9 +135,9 @@ pub(crate) fn reason(error: Error) -> anyhow::Error {
 }
 
 pub(crate) fn refusal(error: Error) -> anyhow::Error {
-    let id = error
-        .id()
-        .filter(|it| !it.is_empty())
-        .map_or(String::new(), |it| format!(": {it}"));
+    let id = match error.id() {
+        None | Some("") => String::new(),
+        Some(id) => format!(": {id}"),
+    };
     anyhow!("the node refuses: {}{id}", printable(&error.to_string()))
 }

@@ -16,7 +16,7 @@ use crate::tls;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout of pages for which the node asks no other one.
+/// Timeout of the pages that a node serves without asking other nodes.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// After this time, a command tries its next node.
 const READY_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -26,15 +26,34 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(90);
 const MAX_ANSWER_BYTES: u64 = 2 << 30;
 
 /// The result of an HTTP request.
-type Called = std::result::Result<ureq::http::Response<ureq::Body>, ureq::Error>;
+type HttpResult = std::result::Result<ureq::http::Response<ureq::Body>, ureq::Error>;
+
+/// What status 404 means for a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NotFound {
+    /// The node does not know the path.
+    Path,
+    /// The queue, member or other subject of the query does not exist.
+    Subject,
+}
+
+impl NotFound {
+    fn for_query(query: &[(&str, &str)]) -> Self {
+        if query.is_empty() {
+            Self::Path
+        } else {
+            Self::Subject
+        }
+    }
+}
 
 /// The answer of a node.
 #[derive(Debug)]
 pub(crate) enum Answer {
     /// The requested JSON. One about tasks or values can be partial: see [`Missing`].
-    Yes(String),
+    Body(String),
     /// The reason why the node has no answer.
-    No(String),
+    Refused(String),
 }
 
 /// The error of a node that refuses the password of this program, or needs one.
@@ -80,22 +99,21 @@ impl std::error::Error for Hung {}
 
 /// Sends a GET request for `/api/v1/…` to a node.
 pub(crate) fn get(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
-    let request = known(node, agent().get(url(node, path))).query_pairs(query.iter().copied());
-    // With a query, status 404 means that its subject does not exist; without one, that the path
-    // does not.
-    answer(node, request.call(), !query.is_empty())
+    let request = authorize(node, agent().get(url(node, path))).query_pairs(query.iter().copied());
+    answer(node, request.call(), NotFound::for_query(query))
 }
 
 /// Sends a POST request for `/api/v1/…` to a node.
 pub(crate) fn post(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
-    let request = known(node, agent().post(url(node, path))).query_pairs(query.iter().copied());
-    answer(node, request.send_empty(), !query.is_empty())
+    let request = authorize(node, agent().post(url(node, path))).query_pairs(query.iter().copied());
+    answer(node, request.send_empty(), NotFound::for_query(query))
 }
 
 /// Sends a DELETE request for `/api/v1/…` to a node.
 pub(crate) fn delete(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
-    let request = known(node, agent().delete(url(node, path))).query_pairs(query.iter().copied());
-    answer(node, request.call(), false)
+    let request =
+        authorize(node, agent().delete(url(node, path))).query_pairs(query.iter().copied());
+    answer(node, request.call(), NotFound::Path)
 }
 
 /// Gets a page of a backup, or posts a part of one.
@@ -107,14 +125,14 @@ pub(crate) fn transfer(
 ) -> Result<Answer> {
     let agent = agent_with(TRANSFER_TIMEOUT);
     let query = query.iter().copied();
-    let called = match body {
+    let result = match body {
         // Otherwise a refusal would break the connection before its reason is read.
-        Some(body) => known(node, agent.post(url(node, path)).query_pairs(query))
+        Some(body) => authorize(node, agent.post(url(node, path)).query_pairs(query))
             .header("expect", "100-continue")
             .send(body),
-        None => known(node, agent.get(url(node, path)).query_pairs(query)).call(),
+        None => authorize(node, agent.get(url(node, path)).query_pairs(query)).call(),
     };
-    answer(node, called, false)
+    answer(node, result, NotFound::Path)
 }
 
 /// Whether a node answers at once, and is neither joining nor leaving.
@@ -129,16 +147,16 @@ pub(crate) fn is_ready(node: &Address) -> bool {
 
 /// A page outside the API, such as `/metrics`, with the value of its `Date` header.
 pub(crate) fn page(node: &Address, path: &str) -> Result<(String, Option<String>)> {
-    let request = known(node, agent().get(format!("{}{path}", tls::origin(node))));
+    let request = authorize(node, agent().get(format!("{}{path}", tls::origin(node))));
     let request = request.config().timeout_global(Some(PAGE_TIMEOUT)).build();
-    let called = request.call();
-    let date = called.as_ref().ok().and_then(|response| {
+    let result = request.call();
+    let date = result.as_ref().ok().and_then(|response| {
         let header = response.headers().get("date")?;
         Some(header.to_str().ok()?.to_string())
     });
-    match answer(node, called, false)? {
-        Answer::Yes(body) => Ok((body, date)),
-        Answer::No(reason) => bail!("{node} has no answer: {}", printable(&reason)),
+    match answer(node, result, NotFound::Path)? {
+        Answer::Body(body) => Ok((body, date)),
+        Answer::Refused(reason) => bail!("{node} has no answer: {}", printable(&reason)),
     }
 }
 
@@ -154,7 +172,7 @@ fn url(node: &Address, path: &str) -> String {
 }
 
 /// Adds the password of the node, if it is known.
-fn known<T>(node: &Address, request: ureq::RequestBuilder<T>) -> ureq::RequestBuilder<T> {
+fn authorize<T>(node: &Address, request: ureq::RequestBuilder<T>) -> ureq::RequestBuilder<T> {
     let local = || node.loopback().and_then(local_token::read);
     match access::token().map(String::from).or_else(local) {
         Some(token) => request.header("authorization", format!("Bearer {token}")),
@@ -178,15 +196,17 @@ fn agent_with(timeout: Duration) -> ureq::Agent {
     tls::agent(config)
 }
 
-fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer> {
-    let mut response = called.map_err(|error| match error {
-        ureq::Error::Io(error) if tls::is_used(node) && is_cut(&error) => anyhow!(
+fn answer(node: &Address, result: HttpResult, not_found: NotFound) -> Result<Answer> {
+    let mut response = result.map_err(|error| match error {
+        ureq::Error::Io(error) if tls::is_used(node) && is_disconnect(&error) => anyhow!(
             "{node} does not answer HTTPS: is this a client port with --tls-cert and --tls-key?"
         ),
         ureq::Error::Io(error) if tls::is_used(node) && error.kind() == ErrorKind::InvalidData => {
             tls::failure(node, &error)
         }
-        ureq::Error::Io(error) if is_cut(&error) && node.is_other_port() => node.wrong_port(),
+        ureq::Error::Io(error) if is_disconnect(&error) && node.is_other_port() => {
+            node.wrong_port()
+        }
         ureq::Error::Io(error) => node.unreachable_error(&error),
         ureq::Error::Protocol(_) => node.wrong_port(),
         ureq::Error::Timeout(_) if node.is_there() => Hung(node.to_string()).into(),
@@ -202,14 +222,14 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
         .with_context(|| format!("the answer of {node} broke off: try again"))?;
     let refusal = || format!("{node} refuses: {}", printable(&first_line(&body)));
     match status.as_u16() {
-        200 => Ok(Answer::Yes(body)),
-        503 if !Missing::of(&body).is_empty() => Ok(Answer::Yes(body)),
-        409 | 502 | 503 => Ok(Answer::No(first_line(&body))),
+        200 => Ok(Answer::Body(body)),
+        503 if !Missing::of(&body).is_empty() => Ok(Answer::Body(body)),
+        409 | 502 | 503 => Ok(Answer::Refused(first_line(&body))),
         401 => Err(Unauthorized(format!("{node} {}", access::refused_by_http(node))).into()),
         400 => bail!(refusal()),
         403 => Err(Forbidden(refusal()).into()),
-        404 if may_be_missing && !body.starts_with("not here;") => {
-            Ok(Answer::No(first_line(&body)))
+        404 if not_found == NotFound::Subject && !body.starts_with("not here;") => {
+            Ok(Answer::Refused(first_line(&body)))
         }
         504 if body.starts_with("timeout:") => bail!("{node}: {}", printable(&first_line(&body))),
         _ => bail!(
@@ -220,7 +240,7 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
 }
 
 /// Whether the connection was open, and has ended without an answer.
-fn is_cut(error: &std::io::Error) -> bool {
+fn is_disconnect(error: &std::io::Error) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
 }

@@ -11,7 +11,7 @@ use crate::stderr;
 const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// The byte order mark in UTF-8.
-const MARK: &[u8] = "\u{feff}".as_bytes();
+const BOM: &[u8] = "\u{feff}".as_bytes();
 
 const REMEDY: &str = "save a list as UTF-8 with LF or CRLF, and send binary data with --file";
 
@@ -58,7 +58,7 @@ impl<R: Read> Lines<R> {
     pub(crate) fn has_buffered_line(&self) -> bool {
         let buffer = self.input.buffer();
         match self.encoding {
-            Encoding::Utf16(unit) => buffer.as_chunks().0.iter().any(|it| is_end(unit(*it))),
+            Encoding::Utf16(unit) => buffer.as_chunks().0.iter().any(|it| is_newline(unit(*it))),
             _ => buffer.contains(&b'\n'),
         }
     }
@@ -84,19 +84,19 @@ impl<R: Read> Lines<R> {
         let line = match self.encoding {
             Encoding::Bytes => &self.line,
             // Each of several joined files has a mark.
-            _ => self.line.strip_prefix(MARK).unwrap_or(&self.line),
+            _ => self.line.strip_prefix(BOM).unwrap_or(&self.line),
         };
         if line.is_empty() {
             return Ok(None);
         }
 
-        let line = without_end(line);
+        let line = trim_line_end(line);
         if !self.has_warned
-            && let Some(doubt) = doubt(line)
+            && let Some(anomaly) = anomaly(line)
         {
             self.has_warned = true;
             stderr::print(&format!(
-                "warning: line {} {doubt}, and is sent as it is: {REMEDY}",
+                "warning: line {} {anomaly}, and is sent as it is: {REMEDY}",
                 self.number
             ));
         }
@@ -104,10 +104,10 @@ impl<R: Read> Lines<R> {
         Ok(Some(line))
     }
 
-    /// Adds up to `most` bytes to the line, up to a byte `\n`. Returns false at the end of stdin.
-    fn read(&mut self, most: usize) -> Result<bool> {
+    /// Adds up to `limit` bytes to the line, up to a byte `\n`. Returns false at the end of stdin.
+    fn read(&mut self, limit: usize) -> Result<bool> {
         let room = MAX_LINE_BYTES + 1 - self.line.len();
-        let mut input = (&mut self.input).take(room.min(most) as u64);
+        let mut input = (&mut self.input).take(room.min(limit) as u64);
         let read = input.read_until(b'\n', &mut self.line);
         ensure!(
             self.line.len() < MAX_LINE_BYTES + usize::from(self.line.ends_with(b"\n")),
@@ -119,12 +119,12 @@ impl<R: Read> Lines<R> {
     /// Completes a line, in which a byte `\n` is only half of a code unit, and makes it UTF-8.
     fn decode_utf16(&mut self, unit: fn([u8; 2]) -> u16) -> Result<()> {
         loop {
-            let most = match self.line.as_chunks() {
-                ([.., last], []) if is_end(unit(*last)) => break,
+            let limit = match self.line.as_chunks() {
+                ([.., last], []) if is_newline(unit(*last)) => break,
                 (_, []) => MAX_LINE_BYTES,
                 _ => 1,
             };
-            if !self.read(most)? {
+            if !self.read(limit)? {
                 break;
             }
         }
@@ -145,23 +145,23 @@ impl<R: Read> Lines<R> {
     }
 }
 
-fn is_end(unit: u16) -> bool {
+fn is_newline(unit: u16) -> bool {
     unit == u16::from(b'\n')
 }
 
-fn without_end(line: &[u8]) -> &[u8] {
+fn trim_line_end(line: &[u8]) -> &[u8] {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     line.strip_suffix(b"\r").unwrap_or(line)
 }
 
 /// Why a line may not be what its author sees in an editor.
-fn doubt(line: &[u8]) -> Option<&'static str> {
+fn anomaly(line: &[u8]) -> Option<&'static str> {
     if line.contains(&0) || str::from_utf8(line).is_err() {
         Some("is not UTF-8 text")
     } else if line.contains(&b'\r') {
         Some("contains a carriage return")
     } else {
-        line.starts_with(MARK)
+        line.starts_with(BOM)
             .then_some("begins with a byte order mark")
     }
 }
@@ -180,7 +180,7 @@ mod tests {
             ("a\n\n", "a\n"),
             (" a \n", " a "),
         ] {
-            assert_eq!(without_end(line.as_bytes()), payload.as_bytes());
+            assert_eq!(trim_line_end(line.as_bytes()), payload.as_bytes());
         }
     }
 

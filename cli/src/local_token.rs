@@ -64,21 +64,26 @@ impl LocalToken {
             .http_tokens()
             .into_iter()
             .next();
-        let written = self.address.zip(token).and_then(|(address, token)| {
-            let mut errors = Vec::new();
-            let written = self.folders.iter().find_map(|folder| {
-                let written = write(folder, address, &token);
-                written.map_err(|error| errors.push(error)).ok()
-            });
-            if written.is_none() {
-                tracing::info!(
-                    ?errors,
-                    "no folder for a private file: all commands need --key"
-                );
-            }
-            written
-        });
+        let written = match (self.address, token) {
+            (Some(address), Some(token)) => self.write_to_first_folder(address, &token),
+            _ => None,
+        };
         *self.written.lock().unwrap_or_else(PoisonError::into_inner) = written;
+    }
+
+    fn write_to_first_folder(&self, address: SocketAddr, token: &str) -> Option<Written> {
+        let mut errors = Vec::new();
+        for folder in &self.folders {
+            match write(folder, address, token) {
+                Ok(written) => return Some(written),
+                Err(error) => errors.push(error),
+            }
+        }
+        tracing::info!(
+            ?errors,
+            "no folder for a private file: all commands need --key"
+        );
+        None
     }
 
     /// Removes the file: the node has ended.
@@ -92,7 +97,6 @@ pub(crate) fn read(node: SocketAddr) -> Option<String> {
     folders()
         .into_iter()
         .chain([SERVICE_FOLDER.into()])
-        .into_iter()
         .find_map(|folder| read_in(&folder, node))
 }
 
@@ -134,12 +138,12 @@ fn remove_unlocked(folder: &Path) {
 
 fn read_in(folder: &Path, node: SocketAddr) -> Option<String> {
     private::check_folder(folder).ok()?;
-    let everywhere = [
+    let wildcards = [
         // A node that listens on all IPv6 addresses also accepts IPv4.
         Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
         node.is_ipv4().then_some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
     ];
-    everywhere
+    wildcards
         .into_iter()
         .flatten()
         .chain([node.ip()])

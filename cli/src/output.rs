@@ -137,7 +137,7 @@ impl Table {
     }
 
     pub(crate) fn remove_column(&mut self, heading: &str) {
-        if let Some(index) = self.columns.iter().position(|it| it.0 == heading) {
+        if let Some(index) = self.columns.iter().position(|(name, _)| *name == heading) {
             self.columns.remove(index);
             for row in &mut self.rows {
                 drop(row.remove(index));

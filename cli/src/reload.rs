@@ -126,11 +126,18 @@ impl Reloader {
 
 /// Describes the changes. The error lists changes that need a restart.
 fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
-    let (free, fixed): (Vec<_>, Vec<_>) = SETTINGS
+    let (reloadable, needs_restart): (Vec<_>, Vec<_>) = SETTINGS
         .iter()
         .filter_map(|setting| {
             let [before, now] = [old, new].map(|settings| print::value(setting, settings));
-            let change = || format!("{} {} -> {}", setting.name, cut(&before), cut(&now));
+            let change = || {
+                format!(
+                    "{} {} -> {}",
+                    setting.name,
+                    truncate(&before),
+                    truncate(&now)
+                )
+            };
             (before != now).then(|| (setting.name, change()))
         })
         .partition(|(name, _)| RELOADED.contains(name));
@@ -144,25 +151,28 @@ fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
     let have_files_changed = old.node.security != new.node.security
         || old.node.endpoints != new.node.endpoints
         || old.node.uplink != new.node.uplink;
-    if fixed.is_empty() && free.is_empty() && have_files_changed {
+    if needs_restart.is_empty() && reloadable.is_empty() && have_files_changed {
         return Ok("the files of keys and clients".into());
     }
-    if fixed.is_empty() && free.is_empty() && old.node.rule_origins != new.node.rule_origins {
+    if needs_restart.is_empty()
+        && reloadable.is_empty()
+        && old.node.rule_origins != new.node.rule_origins
+    {
         return Ok("the keys that rules set".into());
     }
-    if fixed.is_empty() {
-        return Ok(list(free));
+    if needs_restart.is_empty() {
+        return Ok(list(reloadable));
     }
 
     Err(format!(
         "{}: restart the node for that, or put it back as it was",
-        list(fixed)
+        list(needs_restart)
     ))
 }
 
 /// The beginning of a value, because log lines and events must stay short, even with thousands of
 /// rules.
-fn cut(value: &str) -> String {
+fn truncate(value: &str) -> String {
     match value.char_indices().nth(SHOWN_CHARS) {
         None => value.into(),
         Some((end, _)) => format!("{}…", &value[..end]),

@@ -25,8 +25,8 @@ pub(crate) enum Destination<'a> {
 /// A connection that only sends messages.
 pub(crate) struct Sender {
     sender: zmesh_client::Sender,
-    /// Whether it waits without end while the node throttles it.
-    is_patient: bool,
+    /// Whether the sender waits without a limit while the node throttles it.
+    waits_when_throttled: bool,
     restart_timeout: Duration,
     /// Number of messages passed to this sender.
     pub(crate) sent: u64,
@@ -41,10 +41,10 @@ impl Sender {
         timeout: Option<Duration>,
     ) -> Result<Self> {
         let node = target.node();
-        let patience = timeout.unwrap_or(NODE_TIMEOUT);
-        client::reach_or(target, patience, |it, time| it.find(time).map(drop))?;
+        let connect_timeout = timeout.unwrap_or(NODE_TIMEOUT);
+        client::reach_or(target, connect_timeout, |it, time| it.find(time).map(drop))?;
 
-        let client = client::build(client::options(target).timeout(patience))?;
+        let client = client::build(client::options(target).timeout(connect_timeout))?;
         let (verb, opened) = match to {
             Destination::Topic(topic) => ("publish", client::wait(client.publisher(topic))),
             Destination::Queue(queue) => ("push", client::wait(client.pusher(queue))),
@@ -60,7 +60,7 @@ impl Sender {
         let opened = opened.map_err(client::reason);
         Ok(Self {
             sender: opened.with_context(|| format!("cannot {verb} to {node}"))?,
-            is_patient: matches!(to, Destination::Topic(_)),
+            waits_when_throttled: matches!(to, Destination::Topic(_)),
             restart_timeout: timeout.unwrap_or(RESTART_TIMEOUT),
             sent: 0,
             refused: 0,
@@ -76,7 +76,9 @@ impl Sender {
                     stderr::print(&format!("not sent: {}", error.text()));
                     return Ok(());
                 }
-                (ErrorKind::Timeout, true) if self.is_patient => connected_at = Instant::now(),
+                (ErrorKind::Timeout, true) if self.waits_when_throttled => {
+                    connected_at = Instant::now()
+                }
                 (_, false) if connected_at.elapsed() < self.restart_timeout => {
                     std::thread::sleep(client::KEY_PAUSE)
                 }
@@ -96,11 +98,11 @@ impl Sender {
     ) -> Result<()> {
         let mut lines = Lines::stdin();
         loop {
-            // This is so at least every 64 KiB, the size of the buffer.
-            let waits = !lines.has_buffered_line();
+            // This is true at least once per 64 KiB, the size of the buffer.
+            let may_block = !lines.has_buffered_line();
             let line = lines.next()?;
-            if waits {
-                // The client's thread must have seen it if the node has ended in the meantime.
+            if may_block {
+                // Let the client's thread notice if the node has ended in the meantime.
                 client::wait(client::runtime().spawn(async {
                     yield_now().await;
                     yield_now().await;
@@ -116,10 +118,10 @@ impl Sender {
         }
     }
 
-    /// Waits until the node has read everything. `complaint` is the error if it has not.
-    pub(crate) fn end(self, done: Result<()>, complaint: impl FnOnce() -> String) -> Result<()> {
+    /// Waits until the node has read everything. `error_text` is the error if it has not.
+    pub(crate) fn end(self, done: Result<()>, error_text: impl FnOnce() -> String) -> Result<()> {
         if done.as_ref().is_err_and(|it| it.is::<Error>()) {
-            return done.with_context(complaint);
+            return done.with_context(error_text);
         }
         // An invalid line is no problem of the node, so the lines before it are still sent.
         let flushed = client::wait(self.sender.flush()).map_err(|error| match error.kind() {
@@ -128,6 +130,6 @@ impl Sender {
             }
             _ => client::reason(error),
         });
-        done.and(flushed.with_context(complaint))
+        done.and(flushed.with_context(error_text))
     }
 }

@@ -53,7 +53,7 @@ pub(crate) struct Settings {
     pub(crate) endpoints: Vec<EndpointSetting>,
     /// The tunnels, which follow the endpoints in `node`.
     pub(crate) tunnels: Vec<Endpoint>,
-    /// The rules for services and work queues. `node` has what they mean in its edition.
+    /// The rules for services and work queues, as written. `node` has their resolved form.
     written: WrittenRules,
     /// Warnings about the sources, which [`Self::read_files`] logs.
     overridden: Vec<String>,
@@ -269,7 +269,8 @@ impl Settings {
             .collect();
         self.node.security.rules.retain(|rule| {
             let uses = |it: &EndpointSetting| it.endpoint.client.as_ref() == Some(&rule.name);
-            rule.name == ANY_CLIENT || self.endpoints.iter().any(uses) || !all.iter().any(uses)
+            let is_orphaned = all.iter().any(uses) && !self.endpoints.iter().any(uses);
+            rule.name == ANY_CLIENT || !is_orphaned
         });
     }
 

@@ -16,7 +16,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use crate::output;
 
 /// Maximum number of queued lines: enough for hours, in one or two megabytes.
-const WAITING: usize = 8192;
+const MAX_QUEUED_LINES: usize = 8192;
 
 /// Time that an ending process waits until its last lines are read.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,43 +39,43 @@ struct Queue {
     /// Never dropped, because with a full queue the drop would write to stdout.
     _guard: WorkerGuard,
     /// Lines added to the queue.
-    given: AtomicUsize,
+    pushed: AtomicUsize,
     written: AtomicUsize,
     /// Lines that could not be written because stderr is closed.
-    refused: AtomicUsize,
+    failed: AtomicUsize,
     /// Dropped lines that the log has reported.
     reported: AtomicUsize,
 }
 
 impl Queue {
     fn start() -> Self {
-        let builder = NonBlockingBuilder::default().buffered_lines_limit(WAITING);
+        let builder = NonBlockingBuilder::default().buffered_lines_limit(MAX_QUEUED_LINES);
         let (lines, guard) = builder.thread_name("stderr").finish(Writer::default());
         Self {
             lines,
             _guard: guard,
-            given: AtomicUsize::new(0),
+            pushed: AtomicUsize::new(0),
             written: AtomicUsize::new(0),
-            refused: AtomicUsize::new(0),
+            failed: AtomicUsize::new(0),
             reported: AtomicUsize::new(0),
         }
     }
 
     fn push(&self, line: &[u8]) {
-        self.given.fetch_add(1, SeqCst);
+        self.pushed.fetch_add(1, SeqCst);
         // It never fails: if the queue is full, it counts the line as dropped.
         let _ = self.lines.clone().write_all(line);
     }
 
     fn dropped(&self) -> usize {
-        self.lines.error_counter().dropped_lines() + self.refused.load(SeqCst)
+        self.lines.error_counter().dropped_lines() + self.failed.load(SeqCst)
     }
 
     /// Whether every line has been written, or dropped and reported.
     fn is_done(&self) -> bool {
-        let given = self.given.load(SeqCst);
+        let pushed = self.pushed.load(SeqCst);
         let dropped = self.dropped();
-        self.written.load(SeqCst) + dropped >= given && self.reported.load(SeqCst) == dropped
+        self.written.load(SeqCst) + dropped >= pushed && self.reported.load(SeqCst) == dropped
     }
 
     /// Logs how many lines were dropped since the last report.
@@ -167,12 +167,12 @@ impl Write for Writer {
         if let Some(queue) = QUEUE.get() {
             let count = match result {
                 Ok(()) => &queue.written,
-                Err(_) => &queue.refused,
+                Err(_) => &queue.failed,
             };
             count.fetch_add(1, SeqCst);
             // This also reports drops if the queue is never empty.
             self.lines += 1;
-            if self.lines.is_multiple_of(WAITING) {
+            if self.lines.is_multiple_of(MAX_QUEUED_LINES) {
                 queue.report_dropped();
             }
         }

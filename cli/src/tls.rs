@@ -30,8 +30,8 @@ pub(crate) fn trust(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Whether requests to this node use TLS. After the first that does, so do those to other members,
-/// because they carry the same password.
+/// Whether requests to this node use TLS. Once one request has used TLS, the requests to other
+/// members use it too, because they carry the same password.
 pub(crate) fn is_used(node: &Address) -> bool {
     match node.scheme {
         Some(Scheme::Https) => {
@@ -65,7 +65,7 @@ pub(crate) fn failure(node: &Address, error: &dyn Display) -> anyhow::Error {
     anyhow!("TLS with {node} has failed ({error}): {remedy}")
 }
 
-/// That of ureq takes no verifier.
+/// Replaces the connector of ureq, which accepts no custom verifier.
 #[derive(Debug)]
 struct TlsConnector;
 

@@ -16,9 +16,9 @@ pub(crate) struct ValueReader<'a> {
 
 impl<'a> ValueReader<'a> {
     /// Connects to a node. Fails if it is silent for this long, now or later.
-    pub(crate) fn connect(target: &'a Target, patience: Duration) -> Result<Self> {
-        client::reach(target, patience)?;
-        let client = client::build(client::options(target).timeout(patience))?;
+    pub(crate) fn connect(target: &'a Target, timeout: Duration) -> Result<Self> {
+        client::reach(target, timeout)?;
+        let client = client::build(client::options(target).timeout(timeout))?;
         Ok(Self { client, target })
     }
 

@@ -15,12 +15,13 @@ use crate::{client, shell, signals, stderr};
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for the handshake with a node, even if the timeout for messages is shorter.
-const HANDSHAKE: Duration = Duration::from_secs(1);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time for the last acks of a worker that ends after an error or its timeout.
 pub(crate) const LINGER: Duration = Duration::from_secs(1);
 
-/// How long a worker that only prints may take after a signal. Nobody may read its output.
+/// How long a worker that only prints may take after a signal. It could block for ever if nobody
+/// reads its output.
 pub(crate) const PRINT_TIMEOUT: Duration = Duration::from_secs(3);
 
 static IS_STOPPED: AtomicBool = AtomicBool::new(false);
@@ -42,8 +43,8 @@ pub(crate) fn connect<T>(
 ) -> Result<T> {
     let node = target.node();
     client::reach(target, timeout.unwrap_or(NODE_TIMEOUT))?;
-    let patience = timeout.map_or(Duration::MAX, |it| it.max(HANDSHAKE));
-    let client = client::build(client::options(target).timeout(patience))?;
+    let client_timeout = timeout.map_or(Duration::MAX, |it| it.max(HANDSHAKE_TIMEOUT));
+    let client = client::build(client::options(target).timeout(client_timeout))?;
     let worker = client::wait(open(client.clone())).map_err(|error| match error.kind() {
         ErrorKind::Timeout => anyhow!(
             "{node} accepts no clients yet: is it joining or leaving the mesh? Use a longer \
@@ -120,8 +121,8 @@ pub(crate) fn run(
 }
 
 /// The next task; `None` after a signal, or if none arrives within this time.
-pub(crate) fn next(worker: &Worker, patience: Option<Duration>) -> Result<Option<(Task, Ack)>> {
-    let received = client::within(patience, worker.receive());
+pub(crate) fn next(worker: &Worker, timeout: Option<Duration>) -> Result<Option<(Task, Ack)>> {
+    let received = client::within(timeout, worker.receive());
     received.unwrap_or(Ok(None)).map_err(client::refusal)
 }
 

@@ -41,8 +41,8 @@ pub(crate) fn run(args: &AcceptLossArgs) -> Result<Outcome> {
 
     let node = args.ask.target.node();
     let body = match http::post(node, "accept-loss", &[])? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let AcceptedLoss {
         members, silent, ..

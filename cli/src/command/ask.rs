@@ -63,8 +63,8 @@ pub(super) fn answer<T: DeserializeOwned>(
 ) -> Result<Outcome> {
     let node = args.target.node();
     let body = match http::get(node, path, query)? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => {
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => {
             stderr::print(&format!("{node}: {}", output::printable(&reason)));
             return Ok(Outcome::Negative);
         }

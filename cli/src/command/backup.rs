@@ -53,15 +53,15 @@ zmesh.wal must lie beside it.
 Exit code 1 means that the mesh has refused some tasks or values.";
 
 /// How long the commands wait for a mesh whose members are changing.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An earlier backup stays if it has more than this many times the rows of the new one. The mesh
 /// may have lost its data, and then that backup is the only copy.
 const SUSPICIOUS_SHRINKING: u64 = 10;
 
-/// How many of these stay. A backlog that workers have finished looks like a loss, too, so one name
-/// is not enough.
+/// How many earlier backups are kept. A backlog that workers have finished also looks like a loss,
+/// so one is not enough.
 const KEPT_BACKUPS: usize = 5;
 
 /// The rows that an empty backup has, too: its format, its header and its list of groups.
@@ -95,16 +95,16 @@ pub(crate) struct RestoreArgs {
     file: PathBuf,
 }
 
-/// A node cannot do it now, for this reason.
+/// A node cannot serve the request at the moment, for this reason.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", printable(.0))]
-struct NotNow(String);
+struct Unavailable(String);
 
 pub(crate) fn backup(args: &BackupArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     let path = &args.file;
     ensure!(
-        !path.exists() || path.is_file() && DataFile::is_backup(path),
+        !path.exists() || (path.is_file() && DataFile::is_backup(path)),
         "{} exists, and is no backup: remove it, or choose another name",
         path.display()
     );
@@ -114,13 +114,13 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<Outcome> {
     );
 
     let partial = path.with_extension(format!("{}.part", std::process::id()));
-    let saved = patiently(|| save(node, &partial, path, false));
+    let saved = with_retries(|| save(node, &partial, path, Attempt::Regular));
     // Hand-offs to full disks never end, and that is when a backup is needed most.
     let saved = match saved {
-        Err(error) if error.is::<NotNow>() => save(node, &partial, path, true),
+        Err(error) if error.is::<Unavailable>() => save(node, &partial, path, Attempt::Last),
         saved => saved,
     };
-    // It is gone if the backup is complete.
+    // The partial file is already gone if the backup is complete.
     let _ = std::fs::remove_file(&partial);
     let saved = saved.with_context(|| format!("{} is not written", path.display()))?;
     output::print(&if args.ask.json {
@@ -171,8 +171,16 @@ impl Saved {
     }
 }
 
-/// Writes all pages of all nodes. The last attempt also reads nodes whose data is moving.
-fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Saved> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    Regular,
+    /// Also reads the nodes whose data is moving.
+    Last,
+}
+
+/// Writes all pages of all nodes.
+fn save(node: &Address, partial: &Path, path: &Path, attempt: Attempt) -> Result<Saved> {
+    let is_last = attempt == Attempt::Last;
     let query = [("partial", if is_last { "true" } else { "false" })];
     let plan = || read::<BackupPlan>(node, http::get(node, "backup", &query)?);
     let before = plan()?;
@@ -203,7 +211,7 @@ fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Sa
     // A queue that has moved in between may be in no page.
     let members = |plan: &BackupPlan| plan.nodes.first().map(|it| it.members_hash.clone());
     if members(&plan()?) != members(&before) {
-        bail!(NotNow("the members keep changing".into()));
+        bail!(Unavailable("the members keep changing".into()));
     }
 
     let missing = missing_in(&before);
@@ -248,7 +256,7 @@ fn keep_if_larger(path: &Path, new: &DataFile) -> Result<Option<String>> {
     Ok(Some(names[1].display().to_string()))
 }
 
-/// The name of a backup after `age` much smaller ones have taken its place.
+/// The name of a backup that has been replaced `age` times by a much smaller one.
 fn kept_name(path: &Path, age: usize) -> PathBuf {
     let mut name = path.to_path_buf();
     match age {
@@ -291,7 +299,10 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
         stderr::print(&note);
     }
 
-    if let Some(warning) = scope::repeats(&rows).filter(|_| args.again && args.queue.is_empty()) {
+    if let Some(warning) = scope::repeats(&rows)
+        && args.again
+        && args.queue.is_empty()
+    {
         stderr::print(&warning);
         if !args.confirm.ask("Repeat them all?")? {
             return Ok(Outcome::Negative);
@@ -303,15 +314,15 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
     let mut all = Restored::default();
     // A node that does not answer must not prevent a restore, nor must members that change.
     let plan = match http::get(node, "backup", &[("partial", "true")])? {
-        Answer::Yes(body) => http::read(node, &body)?,
-        Answer::No(_) => BackupPlan::default(),
+        Answer::Body(body) => http::read(node, &body)?,
+        Answer::Refused(_) => BackupPlan::default(),
     };
     let clock = Clock::for_restore(&plan);
     for mut part in rows.into_parts() {
         part.resume_at(clock.read());
         let part = part.to_bytes();
         let restored =
-            patiently(|| read(node, http::transfer(node, "restore", &query, Some(&part))?));
+            with_retries(|| read(node, http::transfer(node, "restore", &query, Some(&part))?));
         all.add(restored.context("the restore has stopped, and can be repeated")?);
         bar.set_position(all.total());
     }
@@ -358,20 +369,21 @@ fn summary(all: &Restored, again: bool) -> String {
 
 fn read<T: DeserializeOwned>(node: &Address, answer: Answer) -> Result<T> {
     match answer {
-        Answer::Yes(body) => http::read(node, &body),
-        Answer::No(reason) => bail!(NotNow(reason)),
+        Answer::Body(body) => http::read(node, &body),
+        Answer::Refused(reason) => bail!(Unavailable(reason)),
     }
 }
 
-/// Repeats an attempt for a while, as long as it fails with [`NotNow`].
-fn patiently<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+/// Repeats an attempt for a while, as long as it fails with [`Unavailable`].
+fn with_retries<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let mut failed_at = None;
     loop {
         match attempt() {
-            Err(error)
-                if error.is::<NotNow>()
-                    && failed_at.get_or_insert_with(Instant::now).elapsed() < PATIENCE =>
-            {
+            Err(error) if error.is::<Unavailable>() => {
+                let first_failure = failed_at.get_or_insert_with(Instant::now);
+                if first_failure.elapsed() >= RETRY_TIMEOUT {
+                    return Err(error);
+                }
                 std::thread::sleep(RETRY_INTERVAL);
             }
             result => return result,

@@ -181,8 +181,8 @@ const MAX_NODES: i64 = 64;
 pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
     anyhow::ensure!(args.size <= MAX_SIZE, "--size must be at most 64MiB");
     let plan = |path| args.plan(path);
-    if let Some(said) = other_patterns(args)? {
-        output::print(&said)?;
+    if let Some(text) = other_patterns(args)? {
+        output::print(&text)?;
         return Ok(Outcome::Done);
     }
 
@@ -347,7 +347,7 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
     let size = args.size as usize;
     let count = args.count();
     let timeout = args.timeout;
-    let said = match args.mode {
+    let text = match args.mode {
         Mode::Request => {
             let (_started, paths) = args.paths()?;
             let plan = request::Plan {
@@ -372,7 +372,7 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
             queue::run(&plan, args.json)?
         }
     };
-    Ok(Some(said))
+    Ok(Some(text))
 }
 
 /// A unique name.

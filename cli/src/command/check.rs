@@ -20,7 +20,7 @@ use crate::target::Target;
 use crate::{http, output};
 
 /// A node that keeps coming and going must not delay the result for ever.
-const FURTHER_LOOKS: usize = 2;
+const MAX_EXTRA_SNAPSHOTS: usize = 2;
 
 const HELP: &str = "\
 Examples:
@@ -89,7 +89,7 @@ enum Format {
 }
 
 /// Two snapshots, or why there are none.
-type Seen = Result<(Mesh, Mesh), Box<Finding>>;
+type Snapshots = Result<(Mesh, Mesh), Box<Finding>>;
 
 /// The result of the checks.
 struct Checked {
@@ -108,17 +108,20 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Outcome> {
         return Ok(Outcome::Done);
     }
     let node = args.target.node();
-    let seen = look(|| snapshot(node), || thread::sleep(args.interval));
-    report(args, seen)
+    let snapshots = take_snapshots(|| snapshot(node), || thread::sleep(args.interval));
+    report(args, snapshots)
 }
 
-/// Takes two snapshots. Only the findings of both count, so it looks again if the first has missed
-/// a node, as at a node that is still joining.
-fn look(mut snapshot: impl FnMut() -> Result<Mesh, Box<Finding>>, wait: impl Fn()) -> Seen {
+/// Takes two snapshots. A finding counts only if both have it. So another snapshot is taken if the
+/// first lacks a node, as happens while the queried node is still joining.
+fn take_snapshots(
+    mut snapshot: impl FnMut() -> Result<Mesh, Box<Finding>>,
+    wait: impl Fn(),
+) -> Snapshots {
     let mut first = snapshot()?;
     wait();
     let mut second = snapshot()?;
-    for _ in 0..FURTHER_LOOKS {
+    for _ in 0..MAX_EXTRA_SNAPSHOTS {
         if answering(&second).is_subset(&answering(&first)) {
             break;
         }
@@ -148,8 +151,8 @@ pub(crate) fn unknown(args: &CheckArgs, error: &anyhow::Error) -> Result<Outcome
     )
 }
 
-fn report(args: &CheckArgs, seen: Seen) -> Result<Outcome> {
-    let checked = check(args, seen);
+fn report(args: &CheckArgs, snapshots: Snapshots) -> Result<Outcome> {
+    let checked = check(args, snapshots);
     let format = if args.json { Format::Json } else { args.format };
     output::print(&match format {
         Format::Nagios => format::nagios(&checked),
@@ -159,8 +162,8 @@ fn report(args: &CheckArgs, seen: Seen) -> Result<Outcome> {
     Ok(Outcome::Level(checked.level.code()))
 }
 
-fn check(args: &CheckArgs, seen: Seen) -> Checked {
-    let (findings, mesh, dropped) = match seen {
+fn check(args: &CheckArgs, snapshots: Snapshots) -> Checked {
+    let (findings, mesh, dropped) = match snapshots {
         Err(finding) => (vec![*finding], None, 0),
         Ok((first, second)) => {
             let found = findings::lasting(&first, &second, args.members);
@@ -169,10 +172,10 @@ fn check(args: &CheckArgs, seen: Seen) -> Checked {
         }
     };
 
-    let worst = |level| findings.iter().any(|finding| finding.level == level);
+    let has_level = |level| findings.iter().any(|finding| finding.level == level);
     // A known critical problem matters more than an unknown state.
     let levels = [Level::Critical, Level::Unknown, Level::Warning];
-    let level = levels.into_iter().find(|level| worst(*level));
+    let level = levels.into_iter().find(|level| has_level(*level));
     Checked {
         target: args.target.node().to_string(),
         level: level.unwrap_or(Level::Minor),
@@ -185,8 +188,8 @@ fn check(args: &CheckArgs, seen: Seen) -> Checked {
 /// Takes a snapshot of the mesh. The error is the finding that explains the failure.
 fn snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
     let body = match http::get(node, "mesh", &[]) {
-        Ok(Answer::Yes(body)) => body,
-        Ok(Answer::No(reason)) => {
+        Ok(Answer::Body(body)) => body,
+        Ok(Answer::Refused(reason)) => {
             return Err(unanswered(
                 node,
                 Level::Critical,
@@ -245,7 +248,7 @@ mod tests {
                     ..Mesh::default()
                 }
             });
-            let (first, second) = look(|| Ok(meshes.next().unwrap()), || ()).unwrap();
+            let (first, second) = take_snapshots(|| Ok(meshes.next().unwrap()), || ()).unwrap();
             assert_eq!((first.nodes.len(), second.nodes.len()), compared);
         }
     }

@@ -36,9 +36,8 @@ pub(crate) struct DeleteArgs {
 pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
     crate::text::hint_at_wildcard(&args.prefix);
     let found = find(args);
-    if let Some(warning) = found
-        .as_ref()
-        .and_then(|it| more_than_meant(&args.prefix, it))
+    if let Some(found) = &found
+        && let Some(warning) = overmatch_warning(&args.prefix, found)
     {
         stderr::print(&warning);
     }
@@ -53,11 +52,11 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
         let mut query = vec![("prefix", args.prefix.as_str())];
         query.extend(all.next.as_deref().map(|after| ("after", after)));
         let page: Deleted = match http::delete(node, "values", &query)? {
-            Answer::Yes(body) => {
+            Answer::Body(body) => {
                 missing.add(&body);
                 http::read(node, &body)?
             }
-            Answer::No(reason) => {
+            Answer::Refused(reason) => {
                 let deleted = counted(all.topics, "topic");
                 bail!("{node}: {} (after {deleted})", printable(&reason))
             }
@@ -81,13 +80,13 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
 fn find(args: &DeleteArgs) -> Option<Values> {
     let node = args.ask.target.node();
     match http::get(node, "values", &[("prefix", &args.prefix)]).ok()? {
-        Answer::Yes(body) => http::read(node, &body).ok(),
-        Answer::No(_) => None,
+        Answer::Body(body) => http::read(node, &body).ok(),
+        Answer::Refused(_) => None,
     }
 }
 
 /// A warning if the prefix is the whole name of a topic, and others begin with it.
-fn more_than_meant(prefix: &str, found: &Values) -> Option<String> {
+fn overmatch_warning(prefix: &str, found: &Values) -> Option<String> {
     let [first, second, ..] = &found.values[..] else {
         return None;
     };
@@ -112,7 +111,9 @@ fn question(prefix: &str, found: Option<&Values>) -> String {
     let count = counted(found.values.len() as u64, "topic");
     let first = found.values.iter().take(EXAMPLES_SHOWN);
     let mut names: Vec<_> = first.map(|it| printable(&it.topic)).collect();
-    names.extend((found.values.len() > EXAMPLES_SHOWN).then(|| "…".into()));
+    if found.values.len() > EXAMPLES_SHOWN {
+        names.push("…".into());
+    }
     format!(
         "Delete the last values of {over}{count} ({})?",
         names.join(", ")
@@ -131,7 +132,7 @@ mod tests {
             question("USER.1", Some(&found)),
             "Delete the last values of 4 topics (USER.1, USER.10, USER.11, …)?"
         );
-        assert!(more_than_meant("USER.1", &found).is_some_and(|it| it.contains("USER.10")));
-        assert_eq!(more_than_meant("USER.", &found), None);
+        assert!(overmatch_warning("USER.1", &found).is_some_and(|it| it.contains("USER.10")));
+        assert_eq!(overmatch_warning("USER.", &found), None);
     }
 }

@@ -143,20 +143,21 @@ fn all_agree(children: &[Child]) -> bool {
     let view = |child: &Child| -> Option<Node> {
         let address = child.ready.as_ref()?.client.parse().ok()?;
         match http::get(&address, "node", &[]) {
-            Ok(Answer::Yes(body)) => serde_json::from_str(&body).ok(),
+            Ok(Answer::Body(body)) => serde_json::from_str(&body).ok(),
             _ => None,
         }
     };
-    let whole = |node: Node| node.view_size as usize == children.len();
-    children.iter().all(|child| view(child).is_some_and(whole))
+    let knows_all = |node: Node| node.view_size as usize == children.len();
+    children
+        .iter()
+        .all(|child| view(child).is_some_and(knows_all))
 }
 
 /// Whether each edge is online, or has logged why not.
 fn have_dialed(children: &[Child]) -> bool {
     let uplink = |child: &Child| {
-        let Answer::Yes(body) =
-            http::get(&child.ready.as_ref()?.client.parse().ok()?, "edges", &[]).ok()?
-        else {
+        let address = child.ready.as_ref()?.client.parse().ok()?;
+        let Answer::Body(body) = http::get(&address, "edges", &[]).ok()? else {
             return None;
         };
         serde_json::from_str::<zmesh_node::report::Edges>(&body)
@@ -215,9 +216,9 @@ impl Mesh {
     }
 
     /// Waits until the nodes meet a condition; false if a signal stopped the mesh first.
-    fn wait_until(&mut self, holds: fn(&[Child]) -> bool) -> Result<bool> {
+    fn wait_until(&mut self, condition: fn(&[Child]) -> bool) -> Result<bool> {
         let deadline = Instant::now() + READY_TIMEOUT;
-        while !holds(&self.children) {
+        while !condition(&self.children) {
             match self.inbox.recv_timeout(POLL_INTERVAL) {
                 Ok(Event::Ready(number, ready)) => self.children[number].ready = Some(ready),
                 Ok(Event::Ended(number)) => bail!(
@@ -248,10 +249,11 @@ impl Mesh {
             .iter()
             .filter_map(|child| child.ready.clone())
             .collect();
-        let demo = args
-            .demo
-            .then(|| demo::start(&ready[..args.nodes.into()]))
-            .transpose()?;
+        let demo = if args.demo {
+            Some(demo::start(&ready[..args.nodes.into()])?)
+        } else {
+            None
+        };
         let events = events.clone();
         let _printing = Printing::start(self.introduction(&ready, args), move |error| {
             drop(events.send(Event::NotPrinted(error)));
@@ -274,7 +276,9 @@ impl Mesh {
             }
         }
 
-        if let Some(demo) = demo.filter(|_| args.data_dir.is_none()) {
+        if let Some(demo) = demo
+            && args.data_dir.is_none()
+        {
             demo.clear(&ready[..args.nodes.into()]);
         }
         Ok(())

@@ -95,10 +95,10 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
     endpoints::judge(&survey.mesh, &mut diagnosis);
     note_uplink(&survey, &mut diagnosis);
 
-    let well = diagnosis.problems.is_empty();
+    let is_healthy = diagnosis.problems.is_empty();
     let text = if args.ask.json {
         serde_json::to_string(&json!({
-            "ok": well,
+            "ok": is_healthy,
             "cluster": survey.mesh.cluster,
             "members": survey.mesh.nodes.len(),
             "attempts": survey.attempts(),
@@ -109,7 +109,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
         text(&survey, &diagnosis)
     };
     output::print(&text)?;
-    Ok(if well {
+    Ok(if is_healthy {
         Outcome::Done
     } else {
         Outcome::Negative
@@ -135,12 +135,8 @@ fn add_findings(survey: &Survey, diagnosis: &mut Diagnosis) {
 }
 
 fn note_uplink(survey: &Survey, diagnosis: &mut Diagnosis) {
-    if let Some(uplink) = survey
-        .mesh
-        .edges
-        .uplink
-        .as_ref()
-        .filter(|it| it.hub_node.is_some())
+    if let Some(uplink) = &survey.mesh.edges.uplink
+        && uplink.hub_node.is_some()
     {
         let text = format!("the uplink is {}", uplink_state(uplink));
         diagnosis.notes.push(Finding::new(
@@ -151,13 +147,16 @@ fn note_uplink(survey: &Survey, diagnosis: &mut Diagnosis) {
 }
 
 fn text(survey: &Survey, diagnosis: &Diagnosis) -> String {
-    let of = |kind: &str, finding: &Finding| {
+    let format_finding = |kind: &str, finding: &Finding| {
         let text = printable(&finding.text);
         let remedy = printable(&finding.remedy);
         format!("{kind:<8} {text}\n         {remedy}")
     };
-    let problems = diagnosis.problems.iter().map(|it| of("PROBLEM", it));
-    let notes = diagnosis.notes.iter().map(|it| of("note", it));
+    let problems = diagnosis
+        .problems
+        .iter()
+        .map(|it| format_finding("PROBLEM", it));
+    let notes = diagnosis.notes.iter().map(|it| format_finding("note", it));
     let mut lines: Vec<String> = problems.collect();
     lines.push(summary(survey, diagnosis.problems.len()));
     lines.extend(notes);

@@ -14,7 +14,7 @@ use crate::output::{bytes, counted, printable, thousands};
 use crate::{http, output, stderr};
 
 /// Seconds for which the node delays its answer if nothing has changed.
-const HOLD_BACK: &str = "2";
+const LONG_POLL_SECONDS: &str = "2";
 /// Timeout until a drained node has ended.
 const END_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which this is checked.
@@ -52,7 +52,7 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     let (mut body, mut report) = read(node, http::post(node, "drain", &[])?)?;
     stderr::print(&format!("{} is leaving", printable(&report.node)));
     while !is_over(&report) {
-        let answer = http::get(node, "drain", &[("wait", HOLD_BACK)]);
+        let answer = http::get(node, "drain", &[("wait", LONG_POLL_SECONDS)]);
         let answer = answer.with_context(|| {
             format!("{node} has gone without a word of how its drain ended: its log says why")
         })?;
@@ -80,8 +80,8 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
 
 fn read(node: &Address, answer: Answer) -> Result<(String, Drain)> {
     let body = match answer {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => bail!("{node} does not drain: {}", printable(&reason)),
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => bail!("{node} does not drain: {}", printable(&reason)),
     };
     let report = serde_json::from_str(&body).with_context(|| {
         format!("{node} answers otherwise than a zmesh node of this version would: is it one?")
@@ -98,7 +98,7 @@ fn wait_for_end(node: &Address) {
     let deadline = Instant::now() + END_TIMEOUT;
     while Instant::now() < deadline && node.is_there() {
         let state = match http::get(node, "drain", &[]) {
-            Ok(Answer::Yes(body)) => serde_json::from_str::<Drain>(&body).ok(),
+            Ok(Answer::Body(body)) => serde_json::from_str::<Drain>(&body).ok(),
             _ => None,
         };
         if state.is_some_and(|report| !is_over(&report)) {

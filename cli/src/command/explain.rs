@@ -98,10 +98,12 @@ fn wanted_by(report: &Explain) -> String {
         .into_iter()
         .chain(other_receivers(report))
         .collect();
-    match all.is_empty() {
-        true if report.kept => "none: only its last values are stored".into(),
-        true => "none: messages are accepted and discarded".into(),
-        false => all.join(", "),
+    if !all.is_empty() {
+        all.join(", ")
+    } else if report.kept {
+        "none: only its last values are stored".into()
+    } else {
+        "none: messages are accepted and discarded".into()
     }
 }
 
@@ -159,24 +161,26 @@ fn note(report: &Explain, node: &ExplainNode) -> String {
         return format!("did not answer: {error}");
     }
 
-    let owner = (has_owner(report) && node.name == report.owner).then(|| "owner".to_string());
-    let other = (has_owner(report) && node.owner != report.owner)
-        .then(|| format!("thinks that {} is the owner: views differ", node.owner));
-    let detour = (!is_direct(node) && !node.sends_to.is_empty() && node.sends_to != node.owner)
-        .then(|| {
-            format!(
-                "link to {} is down, {} stands in",
-                node.owner, node.sends_to
-            )
-        });
-
-    let moving = node
-        .moving
-        .then(|| "moving: waits for the old owner".to_string());
-    let undone = (node.undone_messages > 0)
-        .then(|| format!("{} in flight", thousands(node.undone_messages)));
-    let notes = [owner, other, detour, moving, undone];
-    notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    let ExplainNode {
+        owner, sends_to, ..
+    } = node;
+    let mut notes = Vec::new();
+    if has_owner(report) && node.name == report.owner {
+        notes.push("owner".to_string());
+    }
+    if has_owner(report) && *owner != report.owner {
+        notes.push(format!("thinks that {owner} is the owner: views differ"));
+    }
+    if !is_direct(node) && !sends_to.is_empty() && sends_to != owner {
+        notes.push(format!("link to {owner} is down, {sends_to} stands in"));
+    }
+    if node.moving {
+        notes.push("moving: waits for the old owner".to_string());
+    }
+    if node.undone_messages > 0 {
+        notes.push(format!("{} in flight", thousands(node.undone_messages)));
+    }
+    notes.join(", ")
 }
 
 #[cfg(test)]

@@ -33,8 +33,8 @@ pub(crate) struct ForgetArgs {
 pub(crate) fn run(args: &ForgetArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     let body = match http::post(node, "forget", &[("name", &args.name)])? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => {
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => {
             stderr::print(&printable(&reason));
             return Ok(Outcome::Negative);
         }

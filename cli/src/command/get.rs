@@ -70,11 +70,13 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     loop {
         let mut query = vec![("prefix", args.prefix.as_str())];
         query.extend(after.as_deref().map(|after| ("after", after)));
-        query.extend(args.age.then_some(("ages", "true")));
+        if args.age {
+            query.push(("ages", "true"));
+        }
 
         let body = match http::get(node, "values", &query)? {
-            Answer::Yes(body) => body,
-            Answer::No(reason) => {
+            Answer::Body(body) => body,
+            Answer::Refused(reason) => {
                 stderr::print(&format!("{node}: {}", output::printable(&reason)));
                 return Ok(Outcome::Negative);
             }
@@ -97,11 +99,12 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
 
     all.silent.sort_unstable();
     all.silent.dedup();
-    // A part is only printed if asking again would not complete it.
-    if args.ask.json || all.silent.is_empty() || !missing.is_empty() {
+    // A partial result is printed as text only if asking again would not complete it.
+    let is_final = all.silent.is_empty() || !missing.is_empty();
+    if args.ask.json || is_final {
         print(args, &all, &ages)?;
     }
-    if all.silent.is_empty() || !missing.is_empty() {
+    if is_final {
         return Ok(missing.report());
     }
 

@@ -14,7 +14,7 @@ use zmesh_node::auth::{http_token, read_only_password};
 use zmesh_node::keys::KeyPair;
 use zmesh_node::settings::HubUrl;
 
-use super::key::write;
+use super::key::{Visibility, write};
 use crate::exit::Outcome;
 use crate::settings::security::read_public;
 use crate::{output, stderr};
@@ -103,7 +103,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
         ensure!(is_new, "{host} is listed twice: name each host once");
         // An edge can be tried on the machine of its hub.
         ensure!(
-            args.edge.is_some() || !is_own(host),
+            args.edge.is_some() || !is_loopback(host),
             "other hosts cannot reach {host}. For one machine, use `zmesh dev`"
         );
     }
@@ -180,11 +180,11 @@ fn create(out: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
         }
         created => created.with_context(|| format!("cannot create {shown}"))?,
     }
-    // Half a folder would block the next attempt.
+    // An incomplete folder would block the next attempt.
     fill().inspect_err(|_| drop(fs::remove_dir_all(out)))
 }
 
-fn is_own(host: &str) -> bool {
+fn is_loopback(host: &str) -> bool {
     let ip = host.parse::<IpAddr>();
     ip.is_ok_and(|it| it.is_loopback()) || host.eq_ignore_ascii_case("localhost")
 }
@@ -220,10 +220,12 @@ fn host(text: &str) -> Result<String, String> {
 }
 
 fn address(host: &str, port: u16) -> String {
-    match host.contains(':') {
-        true if is_url(host) => host.into(),
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
+    if is_url(host) {
+        host.into()
+    } else if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }
 
@@ -235,20 +237,32 @@ fn addresses<'a>(hosts: impl Iterator<Item = &'a String>, port: u16) -> Value {
 /// Writes the script that installs a node with these key files.
 fn write_installer(out: &Path, keys: &[&str]) -> Result<()> {
     let script = include_str!("init/install-zmesh").replace(SECRET, &keys.join(" "));
-    write(&out.join(INSTALLER), &script, false)
+    write(&out.join(INSTALLER), &script, Visibility::Public)
 }
 
 fn write_files(args: &InitArgs, out: &Path) -> Result<()> {
     let pair = KeyPair::generate();
-    write(&out.join("mesh.key"), &pair.public_file(), false)?;
-    write(&out.join(SECRET), &pair.secret_file(), true)?;
+    write(
+        &out.join("mesh.key"),
+        &pair.public_file(),
+        Visibility::Public,
+    )?;
+    write(&out.join(SECRET), &pair.secret_file(), Visibility::Secret)?;
     let password = read_only_password(&http_token(&pair));
-    write(&out.join("read-only-password"), &(password + "\n"), true)?;
-    write(&out.join("prometheus.yml"), &scrape_config(args), false)?;
+    write(
+        &out.join("read-only-password"),
+        &(password + "\n"),
+        Visibility::Secret,
+    )?;
+    write(
+        &out.join("prometheus.yml"),
+        &scrape_config(args),
+        Visibility::Public,
+    )?;
     write_installer(out, &[SECRET])?;
     for host in &args.hosts {
         let path = out.join(format!("{host}.toml"));
-        write(&path, &settings(args, host), false)?;
+        write(&path, &settings(args, host), Visibility::Public)?;
     }
     Ok(())
 }

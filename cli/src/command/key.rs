@@ -72,8 +72,8 @@ pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
     let pair = KeyPair::generate();
     let secret = PathBuf::from(format!("{name}.key_secret"));
     let public = PathBuf::from(format!("{name}.key"));
-    write(&secret, &pair.secret_file(), true)?;
-    if let Err(error) = write(&public, &pair.public_file(), false) {
+    write(&secret, &pair.secret_file(), Visibility::Secret)?;
+    if let Err(error) = write(&public, &pair.public_file(), Visibility::Public) {
         // A secret key without its public key is useless.
         let _ = std::fs::remove_file(&secret);
         return Err(error);
@@ -88,8 +88,17 @@ pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
     Ok(Outcome::Done)
 }
 
+/// Who may read a new file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Visibility {
+    Public,
+    /// Only the file's owner, on Unix.
+    Secret,
+}
+
 /// Writes a new file. Fails if the file exists, because programs may use the old key.
-pub(super) fn write(path: &Path, text: &str, is_secret: bool) -> Result<()> {
+pub(super) fn write(path: &Path, text: &str, visibility: Visibility) -> Result<()> {
+    let is_secret = visibility == Visibility::Secret;
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);
     #[cfg(unix)]

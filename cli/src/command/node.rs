@@ -99,13 +99,13 @@ impl clap::FromArgMatches for NodeArgs {
             .iter()
             .filter_map(|setting| {
                 let mut values = matches.get_many::<String>(setting.name)?;
-                let given = match setting.repeated {
+                let given = if !setting.repeated {
+                    Given::Text(values.next()?.clone())
+                } else if matches!(setting.name, endpoints::NAME | tunnels::NAME) {
                     // The commas of an endpoint or tunnel separate its keys.
-                    true if matches!(setting.name, endpoints::NAME | tunnels::NAME) => {
-                        Given::List(values.cloned().collect())
-                    }
-                    true => Given::List(values.flat_map(|it| rules(it)).collect()),
-                    false => Given::Text(values.next()?.clone()),
+                    Given::List(values.cloned().collect())
+                } else {
+                    Given::List(values.flat_map(|it| rules(it)).collect())
                 };
                 Some((setting.name, given))
             })
@@ -231,7 +231,9 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
 /// in any case, because they may be meant for another host.
 fn print_config(sources: Sources) -> Result<Outcome> {
     let mut settings = Settings::load(&sources)?;
-    sources.warning().iter().for_each(|it| stderr::print(it));
+    if let Some(warning) = sources.warning() {
+        stderr::print(&warning);
+    }
     let printed = output::print(&settings.to_toml());
     // For the same reason, only the check knows the memory of this host.
     let here = Settings::without_files(&sources.in_this_process())?;
@@ -247,9 +249,9 @@ fn end_at_panic() {
         let thread = std::thread::current();
         let thread = thread.name().unwrap_or("without a name");
         stderr::print(&format!("thread '{thread}' {panic}"));
-        let calls = Backtrace::capture();
-        if calls.status() == BacktraceStatus::Captured {
-            stderr::print(&calls.to_string());
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            stderr::print(&backtrace.to_string());
         }
         stderr::flush();
         std::process::abort();

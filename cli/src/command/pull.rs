@@ -86,7 +86,10 @@ pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
         );
     }
 
-    let jobs = (args.command.as_ref()).map_or(Jobs::Printed, |_| Jobs::Commands);
+    let jobs = match args.command {
+        Some(_) => Jobs::Commands,
+        None => Jobs::Printed,
+    };
     let worker = worker::connect(&args.target, jobs, args.timeout, async |client| {
         client.worker(&args.queue, args.concurrency()).await
     })?;
@@ -136,13 +139,13 @@ fn print_tasks(args: &PullArgs, worker: &Worker) -> Result<Outcome> {
 }
 
 fn print(args: &PullArgs, output: &mut Output, id: String, body: &[Vec<u8>]) -> Result<()> {
-    match (args.raw, args.json) {
-        (true, _) => output.raw(body)?,
-        (_, true) => output.line(&serde_json::to_string(&Task {
-            id,
-            frames: body.iter().map(|frame| Frame::of(frame)).collect(),
-        })?)?,
-        _ => output.line(&as_text(body))?,
+    if args.raw {
+        output.raw(body)?;
+    } else if args.json {
+        let frames = body.iter().map(|frame| Frame::of(frame)).collect();
+        output.line(&serde_json::to_string(&Task { id, frames })?)?;
+    } else {
+        output.line(&as_text(body))?;
     }
     output.flush()
 }

@@ -79,7 +79,7 @@ enum Answer<'a> {
 pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
     let body = payload::frames(&args.body, args.file.as_deref())?;
     client::reach(&args.target, args.timeout)?;
-    let mut asking = Asking {
+    let mut requester = Requester {
         args,
         client: client::build(client::options(&args.target).timeout(args.timeout))?,
         output: Output::stdout(),
@@ -88,21 +88,21 @@ pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
     if body.is_empty() {
         let mut lines = Lines::stdin();
         while let Some(line) = lines.next()? {
-            asking.ask(&[line])?;
+            requester.ask(&[line])?;
         }
     } else {
         let body: Vec<&[u8]> = body.iter().map(Vec::as_slice).collect();
-        asking.ask(&body)?;
+        requester.ask(&body)?;
     }
 
-    Ok(if asking.failed {
+    Ok(if requester.failed {
         Outcome::Negative
     } else {
         Outcome::Done
     })
 }
 
-struct Asking<'a> {
+struct Requester<'a> {
     args: &'a RequestArgs,
     client: Client,
     output: Output,
@@ -110,7 +110,7 @@ struct Asking<'a> {
     failed: bool,
 }
 
-impl Asking<'_> {
+impl Requester<'_> {
     fn ask(&mut self, body: &[&[u8]]) -> Result<()> {
         if self.args.all {
             return self.ask_all(body);
@@ -131,7 +131,9 @@ impl Asking<'_> {
         let mut replies = self.client.call_all(&self.args.service, body)?;
         let mut replied = 0;
         while let Some(reply) = client::wait(replies.next()) {
-            replied += u64::from(reply.is_ok());
+            if reply.is_ok() {
+                replied += 1;
+            }
             self.print(reply)?;
         }
 

@@ -93,9 +93,9 @@ pub(crate) struct SubArgs {
 }
 
 pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
-    args.prefix
-        .iter()
-        .for_each(|it| crate::text::hint_at_wildcard(it));
+    for prefix in &args.prefix {
+        crate::text::hint_at_wildcard(prefix);
+    }
     if let Some(group) = &args.group {
         return group::run(args, group);
     }
@@ -115,12 +115,12 @@ pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
             return Ok(Outcome::Negative);
         };
 
-        // An error comes again with the next wait.
+        // An error is ignored here, because the next `receive` returns it again.
         let waiting = std::iter::from_fn(|| subscription.receive().now_or_never()?.ok()?);
         for message in std::iter::once(first?).chain(waiting).take(BATCH) {
             let frames = message.frames().to_vec();
-            if readiness.takes(&frames)
-                || readiness.takes_denied(&frames)?
+            if readiness.handle_ready(&frames)
+                || readiness.handle_denied(&frames)?
                 || is_drop_notice(args, &frames)
             {
                 continue;
@@ -149,10 +149,10 @@ fn print(args: &SubArgs, output: &mut Output, frames: &[Vec<u8>]) -> Result<()> 
 }
 
 fn subscribe(args: &SubArgs) -> Result<Subscription> {
-    let patience = args
+    let timeout = args
         .timeout
         .map_or(NODE_TIMEOUT, |timeout| timeout.min(NODE_TIMEOUT));
-    client::reach_or(&args.target, patience, |it, time| it.reach(time).map(drop))?;
+    client::reach_or(&args.target, timeout, |it, time| it.reach(time).map(drop))?;
 
     let report = client::reporter(&args.target);
     let has_several = args.target.has_several();
@@ -237,7 +237,7 @@ impl Readiness {
     }
 
     /// Whether a message is the node's report about a subscription, which is not printed.
-    fn takes(&mut self, frames: &[Vec<u8>]) -> bool {
+    fn handle_ready(&mut self, frames: &[Vec<u8>]) -> bool {
         let [topic, prefix] = frames else {
             return false;
         };
@@ -258,14 +258,14 @@ impl Readiness {
 
     /// Whether a message is the node's own, about a subscription without permission. It is an error
     /// if nothing is left to wait for.
-    fn takes_denied(&mut self, frames: &[Vec<u8>]) -> Result<bool> {
+    fn handle_denied(&mut self, frames: &[Vec<u8>]) -> Result<bool> {
         let [topic, prefix, allowed @ ..] = frames else {
             return Ok(false);
         };
         if topic != DENIED_TOPIC {
             return Ok(false);
         }
-        // The topics on which the node speaks to this program may be refused, too.
+        // The system topics that this program adds may be denied too, and are not reported.
         if self.wanted.remove(prefix) {
             self.wanted.extend(allowed.iter().cloned());
             let refusal = refusal(prefix, allowed);
@@ -333,13 +333,13 @@ mod tests {
     #[test]
     fn readiness_does_not_wait_for_denied_subscriptions() {
         let mut readiness = Readiness::of(&BTreeSet::from(["", "ORDER."]));
-        assert!(readiness.takes(&message(&[READY_TOPIC, b"FX."])));
+        assert!(readiness.handle_ready(&message(&[READY_TOPIC, b"FX."])));
         for denied in [&[&b"$zmesh.dropped"[..]][..], &[b"", b"FX."], &[b"ORDER."]] {
             let frames = [&[DENIED_TOPIC], denied].concat();
-            assert!(readiness.takes_denied(&message(&frames)).unwrap());
+            assert!(readiness.handle_denied(&message(&frames)).unwrap());
         }
         assert!(readiness.ready.is_empty(), "it is complete");
-        let refused = readiness.takes_denied(&message(&[DENIED_TOPIC, b"FX."]));
+        let refused = readiness.handle_denied(&message(&[DENIED_TOPIC, b"FX."]));
         assert!(refused.unwrap_err().to_string().contains("FX."));
     }
 

@@ -65,8 +65,12 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
     let expires = now.saturating_add(args.expires).as_secs_f64().ceil() as u64;
     let mut narrowed = Map::from_iter([("client".into(), json!(args.name))]);
     for (right, _) in &args.only {
-        let prefixes = args.only.iter().filter(|it| it.0 == *right);
-        narrowed.insert(right.name().into(), prefixes.map(|it| &*it.1).collect());
+        let prefixes = args
+            .only
+            .iter()
+            .filter(|(other, _)| other == right)
+            .map(|(_, prefix)| prefix.as_str());
+        narrowed.insert(right.name().into(), prefixes.collect());
     }
 
     let claims = if args.only.is_empty() {
@@ -83,7 +87,9 @@ fn narrowing(text: &str) -> Result<(Right, String), String> {
         let right = Right::ALL.into_iter().find(|it| it.name() == name)?;
         Some((right, prefix.into()))
     });
-    if parsed.as_ref().is_some_and(|it| it.1.is_empty()) {
+    if let Some((_, prefix)) = &parsed
+        && prefix.is_empty()
+    {
         return Err("an empty prefix matches everything: give one, or leave this flag out".into());
     }
     let rights = Right::ALL.map(Right::name).join(", ");

@@ -50,8 +50,8 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     let topic = args.topic.as_deref().unwrap_or_default();
     let body = match http::post(node, "trace", &[("topic", topic)])? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => {
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => {
             stderr::print(&format!("{node}: {}", printable(&reason)));
             return Ok(Outcome::Negative);
         }
@@ -73,11 +73,14 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
 /// A line on the groups and followers of a topic, if it has any.
 fn unreached(args: &TraceArgs, topic: &str) -> Option<String> {
     let node = args.ask.target.node();
-    let Answer::Yes(body) = http::get(node, "explain", &[("topic", topic)]).ok()? else {
+    let Answer::Body(body) = http::get(node, "explain", &[("topic", topic)]).ok()? else {
         return None;
     };
     let others = other_receivers(&http::read(node, &body).ok()?).join(", ");
-    let others = Some(printable(&others)).filter(|it| !it.is_empty())?;
+    let others = printable(&others);
+    if others.is_empty() {
+        return None;
+    }
     Some(format!(
         "\nreal messages also go to {others}; a trace goes only to subscribers"
     ))
@@ -181,16 +184,16 @@ fn missing(report: &Trace) -> (&'static str, String) {
         }
         (Some(taken), None) => ("not routed yet by ", taken.to.join(", ")),
         (Some(_), Some(served)) => {
-            let open: Vec<&str> = served
+            let undelivered: Vec<&str> = served
                 .to
                 .iter()
                 .filter(|name| !delivered(name))
                 .map(String::as_str)
                 .collect();
-            if open.is_empty() {
+            if undelivered.is_empty() {
                 ("delivered, but not acked", String::new())
             } else {
-                ("not delivered yet at ", open.join(", "))
+                ("not delivered yet at ", undelivered.join(", "))
             }
         }
     }

@@ -78,8 +78,10 @@ impl Resolved<WorkQueueRule> {
             if subject.is_for_groups() {
                 let is_own = matches!(subject, RuleSubject::Group(_))
                     && self.origins[&rule.name].get("absence") == Some(&rule.name);
-                let own = rule.absence.filter(|_| is_own);
-                rule.absence_without_acks = own.or(Some(ABSENCE));
+                rule.absence_without_acks = match rule.absence {
+                    Some(absence) if is_own => Some(absence),
+                    _ => Some(ABSENCE),
+                };
                 rule.absence.get_or_insert(ABSENCE);
             }
         }
@@ -117,7 +119,9 @@ fn inherit<R: Named>(written: &Written<R>, all: &[Written<R>]) -> (R, KeyOrigins
     if let Some(wider) = next_wider(written, all) {
         let (wider, wider_origins) = inherit(wider, all);
         for key in left_out(written) {
-            if let Some((value, origin)) = wider.value(key).zip(wider_origins.get(key)) {
+            if let Some(value) = wider.value(key)
+                && let Some(origin) = wider_origins.get(key)
+            {
                 let result = rule.set(key, &Given::Text(value));
                 assert_eq!(result, Some(Ok(())), "a rule can read its own values");
                 origins.insert(key, origin.clone());

@@ -46,7 +46,8 @@ impl EndpointSetting {
         Ok(endpoint)
     }
 
-    /// Why it is not valid on its own. The files are not read yet, so any keys stand for theirs.
+    /// Why the endpoint is invalid on its own. Its files are not read yet, so placeholders stand in
+    /// for their keys.
     fn problem(&self) -> Option<String> {
         let mut endpoint = self.endpoint.clone();
         if self.server_key_file.is_some() {
@@ -85,37 +86,43 @@ impl EndpointSetting {
     }
 
     fn table(&self) -> Vec<(&'static str, Shown)> {
-        let it = &self.endpoint;
+        let endpoint = &self.endpoint;
         let text = |text: Option<String>| text.map(Shown::Text);
         let path = |path: &Option<PathBuf>| path.as_ref().map(|it| it.display().to_string());
         let yes = |is_set: bool| text(is_set.then(|| "yes".into()));
-        let prefixes = (!it.prefixes.is_empty()).then(|| it.prefixes.clone());
-        let server_key = it.server_key.map(|key| key.to_string());
+        let prefixes = (!endpoint.prefixes.is_empty()).then(|| endpoint.prefixes.clone());
+        let server_key = endpoint.server_key.map(|key| key.to_string());
         let values = [
-            (it.role.name(), text(Some(it.address.to_string()))),
-            ("socket", text(it.socket.map(|it| it.name().into()))),
-            ("topic", text(it.topic.clone())),
-            ("group", text(it.group.clone())),
-            ("service", text(it.service.clone())),
-            ("queue", text(it.queue.clone())),
+            (
+                endpoint.role.name(),
+                text(Some(endpoint.address.to_string())),
+            ),
+            ("socket", text(endpoint.socket.map(|it| it.name().into()))),
+            ("topic", text(endpoint.topic.clone())),
+            ("group", text(endpoint.group.clone())),
+            ("service", text(endpoint.service.clone())),
+            ("queue", text(endpoint.queue.clone())),
             ("prefixes", prefixes.map(Shown::List)),
-            ("credit", it.credit.map(|it| Shown::Number(it.into()))),
-            ("errors", yes(it.errors)),
-            ("failover", yes(it.failover)),
-            ("mode", text(it.mode.map(|mode| format!("{mode:03o}")))),
+            ("credit", endpoint.credit.map(|it| Shown::Number(it.into()))),
+            ("errors", yes(endpoint.errors)),
+            ("failover", yes(endpoint.failover)),
+            (
+                "mode",
+                text(endpoint.mode.map(|mode| format!("{mode:03o}"))),
+            ),
             (
                 "server-key",
                 text(server_key.or(path(&self.server_key_file))),
             ),
             ("key", text(path(&self.key_file))),
-            ("username", text(it.username.clone())),
+            ("username", text(endpoint.username.clone())),
             ("password-file", text(path(&self.password_file))),
-            ("client", text(it.client.clone())),
+            ("client", text(endpoint.client.clone())),
         ];
 
         values
             .into_iter()
-            .filter_map(|(key, it)| Some((key, it?)))
+            .filter_map(|(key, value)| Some((key, value?)))
             .collect()
     }
 }

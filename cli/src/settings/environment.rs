@@ -27,17 +27,18 @@ pub(super) struct Variables {
 /// Reads the settings.
 pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
     let ignored = ignored(variables);
-    let ours: Vec<(&str, &OsString)> = ours(variables)
+    let relevant: Vec<(&str, &OsString)> = zmesh_variables(variables)
         .filter(|(name, _)| !ignored.contains(name))
         .collect();
     for name in unknown(variables) {
-        if let Some(meant) = meant(name) {
-            bail!("unknown variable {name}; the nearest that exists is {meant}");
+        if let Some(intended) = intended(name) {
+            bail!("unknown variable {name}; the nearest that exists is {intended}");
         }
     }
 
     let value_of = |wanted: &str| {
-        ours.iter()
+        relevant
+            .iter()
             .find(|(name, _)| *name == wanted)
             .map(|(_, v)| *v)
     };
@@ -80,12 +81,13 @@ pub(super) fn warning(variables: &[(OsString, OsString)]) -> Option<String> {
 
 /// Names of ignored variables, which Kubernetes or Docker has set.
 fn ignored(variables: &[(OsString, OsString)]) -> Vec<&str> {
-    let texts = ours(variables).filter_map(|(name, value)| Some((name, value.to_str()?)));
+    let texts =
+        zmesh_variables(variables).filter_map(|(name, value)| Some((name, value.to_str()?)));
     service_links::names(&texts.collect::<Vec<_>>())
 }
 
 /// Every variable whose name begins with `ZMESH_`; an empty one counts as unset.
-fn ours(variables: &[(OsString, OsString)]) -> impl Iterator<Item = (&str, &OsString)> {
+fn zmesh_variables(variables: &[(OsString, OsString)]) -> impl Iterator<Item = (&str, &OsString)> {
     variables
         .iter()
         .filter(|(_, value)| !value.is_empty())
@@ -104,7 +106,7 @@ fn known() -> impl Iterator<Item = String> {
 /// Names that belong neither to this program nor to Kubernetes or Docker.
 fn unknown(variables: &[(OsString, OsString)]) -> Vec<&str> {
     let ignored = ignored(variables);
-    let names = ours(variables)
+    let names = zmesh_variables(variables)
         .map(|(name, _)| name)
         .filter(|name| !ignored.contains(name) && !OF_COMMANDS.contains(name));
     names.filter(|name| known().all(|it| it != *name)).collect()
@@ -112,7 +114,7 @@ fn unknown(variables: &[(OsString, OsString)]) -> Vec<&str> {
 
 /// The setting that an unknown variable is clearly meant to be. If it were ignored, the node could
 /// run without its key or its disk.
-fn meant(name: &str) -> Option<String> {
+fn intended(name: &str) -> Option<String> {
     let name = name.to_uppercase();
     let stem = name.strip_suffix("_FILE").or(name.strip_suffix("_PATH"));
     let mut secrets = security::PATHS.iter().map(|it| variable(it));

@@ -45,7 +45,7 @@ pub(crate) enum Given {
 }
 
 /// Maximum number of addresses or hosts in one setting.
-const MOST: usize = 256;
+const MAX_ITEMS: usize = 256;
 
 /// Why a value is refused, as the end of a sentence that says what is allowed.
 pub(crate) type Refusal = String;
@@ -121,10 +121,10 @@ impl Given {
         };
         let min = units::show_size(*range.start());
         let max = units::show_size(*range.end());
-        usize::try_from(bytes)
-            .ok()
-            .filter(|_| range.contains(&bytes))
-            .ok_or_else(|| format!("must be a size from {min} to {max}"))
+        match usize::try_from(bytes) {
+            Ok(size) if range.contains(&bytes) => Ok(size),
+            _ => Err(format!("must be a size from {min} to {max}")),
+        }
     }
 
     /// A duration in the range.
@@ -134,9 +134,11 @@ impl Given {
         };
         let min = units::show_duration(*range.start());
         let max = units::show_duration(*range.end());
-        Some(units::parse_duration(text)?)
-            .filter(|duration| range.contains(duration))
-            .ok_or_else(|| format!("must be a duration from {min} to {max}"))
+        let duration = units::parse_duration(text)?;
+        if !range.contains(&duration) {
+            return Err(format!("must be a duration from {min} to {max}"));
+        }
+        Ok(duration)
     }
 
     /// An IP address without a port.
@@ -164,22 +166,24 @@ impl Given {
         }
     }
 
-    /// A host, and the ports for clients, gossip and links if they are given. Two follow a single
-    /// one.
+    /// A host, and the ports for clients, gossip and links if they are given. If only the client
+    /// port is given, the other two are the next ports.
     pub(crate) fn advertised(&self) -> Result<(String, Option<[u16; 3]>), Refusal> {
         let with_ports = || {
             let text = self.text().ok()?;
             let mut parts = text.split(',').map(str::trim);
             let (host, client) = split_address(parts.next()?)?;
             let port = |it: &str| it.parse::<u16>().ok().filter(|port| *port > 0);
-            let ports = match parts.map(port).collect::<Option<Vec<u16>>>()?[..] {
-                [] => [client, client.checked_add(1)?, client.checked_add(2)?],
-                [gossip, link] => [client, gossip, link],
+            let [gossip, link] = match parts.map(port).collect::<Option<Vec<u16>>>()?[..] {
+                [] => [client.checked_add(1)?, client.checked_add(2)?],
+                [gossip, link] => [gossip, link],
                 _ => return None,
             };
-            let is_distinct = (0..3).all(|at| ports[at] != ports[(at + 1) % 3]);
+            if client == gossip || gossip == link || link == client {
+                return None;
+            }
             let host = Self::Text(host.into()).host().ok()?;
-            is_distinct.then_some((host, Some(ports)))
+            Some((host, Some([client, gossip, link])))
         };
         let host = self.host().ok().map(|host| (host, None));
         host.or_else(with_ports).ok_or_else(|| {
@@ -204,22 +208,22 @@ impl Given {
 
     /// Host names or IP addresses, without ports.
     pub(crate) fn hosts(&self) -> Result<Vec<String>, Refusal> {
-        let Some(each) = self.each().filter(|it| it.len() <= MOST) else {
-            return Err(format!("must be a list of at most {MOST} host names"));
+        let Some(each) = self.each().filter(|it| it.len() <= MAX_ITEMS) else {
+            return Err(format!("must be a list of at most {MAX_ITEMS} host names"));
         };
         each.into_iter().map(|it| Self::Text(it).host()).collect()
     }
 
     /// The same for origins. The node checks each.
     pub(crate) fn origins(&self) -> Result<Vec<String>, Refusal> {
-        let each = self.each().filter(|it| it.len() <= MOST);
-        each.ok_or_else(|| format!("must be a list of at most {MOST} origins"))
+        let each = self.each().filter(|it| it.len() <= MAX_ITEMS);
+        each.ok_or_else(|| format!("must be a list of at most {MAX_ITEMS} origins"))
     }
 
     /// The same for prefixes of names.
     pub(crate) fn prefixes(&self) -> Result<Vec<String>, Refusal> {
-        let each = self.each().filter(|it| it.len() <= MOST);
-        each.ok_or_else(|| format!("must be a list of at most {MOST} prefixes"))
+        let each = self.each().filter(|it| it.len() <= MAX_ITEMS);
+        each.ok_or_else(|| format!("must be a list of at most {MAX_ITEMS} prefixes"))
     }
 
     /// Files that were repeated, in a list, or separated by commas.
@@ -262,8 +266,8 @@ impl Given {
         let Some(mut each) = self.each() else {
             return Err("must be a list of addresses such as [\"10.0.0.1:5556\"]".into());
         };
-        if each.len() > MOST {
-            return Err(format!("must be at most {MOST} addresses"));
+        if each.len() > MAX_ITEMS {
+            return Err(format!("must be at most {MAX_ITEMS} addresses"));
         }
         for text in &mut each {
             *text = text.strip_prefix("tcp://").unwrap_or(text).into();
@@ -276,7 +280,7 @@ impl Given {
 
     /// Like [`Self::addresses`], but each may also be a URL `wss://host/path`.
     pub(crate) fn hub_addresses(&self) -> Result<Vec<String>, Refusal> {
-        let Some(each) = self.each().filter(|it| it.len() <= MOST) else {
+        let Some(each) = self.each().filter(|it| it.len() <= MAX_ITEMS) else {
             return self.addresses();
         };
         let check = |text: String| {
@@ -321,11 +325,9 @@ impl Given {
 
     /// Like [`Self::shown`], but hides the parts of a setting's URLs that can have a password.
     pub(crate) fn shown_for(&self, setting: &str) -> String {
-        let urls = self
-            .each()
-            .filter(|_| matches!(setting, "uplink" | "uplink-proxy"));
-        let Some(mut urls) = urls.map(|it| it.join(",")) else {
-            return self.shown();
+        let mut urls = match self.each() {
+            Some(urls) if matches!(setting, "uplink" | "uplink-proxy") => urls.join(","),
+            _ => return self.shown(),
         };
         if let Some(login_end) = urls.rfind('@') {
             urls.replace_range(..login_end, "…");

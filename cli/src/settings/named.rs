@@ -108,7 +108,10 @@ impl<R: Named> Writer<R> {
     fn finish(self) -> Result<Written<R>, Refusal> {
         let mut rule = self.0.rule.clone();
         rule.yield_to(&self.0.own);
-        rule.problem().map_or(Ok(self.0), Err)
+        match rule.problem() {
+            Some(problem) => Err(problem),
+            None => Ok(self.0),
+        }
     }
 }
 
@@ -170,7 +173,10 @@ pub(super) fn of_tables<R: Named>(
         let mut rule = match (names.pop(), names.is_empty()) {
             (Some(name), true) => Writer::named(name),
             (name, _) => {
-                let problem = name.map_or("has no", |_| "takes only one");
+                let problem = match name {
+                    Some(_) => "takes only one",
+                    None => "has no",
+                };
                 let table = R::NAME;
                 let keys = R::SUBJECTS.join(" or ");
                 return Err((*at, format!("[[{table}]] {problem} {keys}")));

@@ -94,12 +94,14 @@ fn describe(setting: &Setting) -> Result<NodeSetting> {
         Some((help, default)) => (help, default.trim_end_matches(')')),
         None => (help, NONE),
     };
-    let chosen = CHOSEN_DEFAULTS.iter().find(|it| it.0 == setting.name);
+    let chosen = CHOSEN_DEFAULTS
+        .iter()
+        .find(|(name, _)| *name == setting.name);
     let default = match shown {
         Some(Shown::Text(text)) if !text.is_empty() => code(text),
         Some(Shown::Number(number)) => code(number),
         Some(Shown::List(all)) if !all.is_empty() => code(all.join(",")),
-        _ => chosen.map_or(derived, |it| it.1).into(),
+        _ => chosen.map_or(derived, |(_, default)| default).into(),
     };
 
     let stop = if help.ends_with('…') { "" } else { "." };
@@ -186,7 +188,8 @@ fn values(refusal: &str, meaning: &str) -> Option<String> {
     if valid.starts_with("text of ") {
         return Some(valid.replacen('t', "T", 1));
     }
-    let (min, max) = valid.split_once(" from ")?.1.split_once(" to ")?;
+    let (_, range) = valid.split_once(" from ")?;
+    let (min, max) = range.split_once(" to ")?;
     let is_port = max == u16::MAX.to_string();
     (!is_port).then(|| format!("From {} to {}", code(min), code(in_days(max))))
 }

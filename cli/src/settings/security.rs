@@ -128,14 +128,14 @@ pub(super) fn read_password(path: &Path) -> Result<Password> {
     let text = read(path)?;
     warn_if_open(path);
     let password = text.lines().next().unwrap_or_default();
-    if let Some(doubt) = doubt_about(password) {
-        crate::logging::warn(&format!("{}: {doubt}", path.display()));
+    if let Some(warning) = password_warning(password) {
+        crate::logging::warn(&format!("{}: {warning}", path.display()));
     }
     Ok(password.into())
 }
 
 /// Why a password is probably not the intended one. It can still be right.
-fn doubt_about(password: &str) -> Option<&'static str> {
+fn password_warning(password: &str) -> Option<&'static str> {
     if password.is_empty() {
         Some("the password is empty: write it into the first line")
     } else if password.ends_with(char::is_whitespace) {
@@ -333,7 +333,7 @@ pub(super) fn check_rules(config: &NodeConfig, folder: Option<&Path>) {
 #[cfg(unix)]
 #[cfg(test)]
 mod tests {
-    use super::{Right, doubt_about, is_open};
+    use super::{Right, is_open, password_warning};
     use crate::settings::Settings;
 
     #[test]
@@ -369,7 +369,7 @@ mod tests {
 
     #[test]
     fn an_empty_password_and_a_final_space_are_named() {
-        let doubts = ["", "secret ", "a b"].map(|it| doubt_about(it).is_some());
+        let doubts = ["", "secret ", "a b"].map(|it| password_warning(it).is_some());
         assert_eq!(doubts, [true, true, false]);
     }
 

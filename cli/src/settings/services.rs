@@ -67,14 +67,14 @@ impl Named for ServiceRule {
     }
 
     fn yield_to(&mut self, own: &BTreeSet<&str>) -> Vec<&'static str> {
-        let Some(most) = self.max_deadline.filter(|it| *it < self.deadline) else {
+        let Some(max_deadline) = self.max_deadline.filter(|it| *it < self.deadline) else {
             return Vec::new();
         };
         if !own.contains("max-deadline") {
             self.max_deadline = Some(self.deadline);
             vec!["max-deadline"]
         } else if !own.contains("deadline") {
-            self.deadline = most;
+            self.deadline = max_deadline;
             vec!["deadline"]
         } else {
             Vec::new()

@@ -30,7 +30,7 @@ pub(super) const KEYS: [&str; 7] = [
 ];
 
 /// The values of `when-full`, each with whether it protects the topics.
-pub(super) const WHEN_FULL: [(&str, bool); 2] = [("evict", false), ("refuse", true)];
+const WHEN_FULL: [(&str, bool); 2] = [("evict", false), ("refuse", true)];
 
 const KEEP_FOR: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(366 * 24 * 3600);
@@ -60,12 +60,14 @@ struct StatedRule {
 /// that feed by accident. The error has the position of such a rule.
 fn check_feeds(written: Vec<StatedRule>) -> Result<Vec<TopicRule>, (usize, Refusal)> {
     let rules: Vec<_> = written.iter().map(|it| it.rule.clone()).collect();
-    for (position, it) in written.iter().enumerate() {
-        if let Some(feed) = feed_around(&it.rule, &rules).filter(|_| !it.names_feed) {
+    for (position, stated) in written.iter().enumerate() {
+        if !stated.names_feed
+            && let Some(feed) = feed_around(&stated.rule, &rules)
+        {
             let refusal = format!(
                 "the rule for {:?} lies within the feed {:?}: give it feed = true, or feed = \
                  false for last values",
-                it.rule.prefix, feed.prefix
+                stated.rule.prefix, feed.prefix
             );
             return Err((position, refusal));
         }
@@ -191,22 +193,23 @@ impl Values {
                 Some((key, value)) if KEYS[2..].contains(&key) => (key, value),
                 Some(_) => return Err(FORM.into()),
             };
-            let it = Given::Text(value.into());
-            let set = match key {
-                "keep" => read_keep(&it).map(|it| values.keep = Some(it)),
-                "keep-for" => it.duration(KEEP_FOR).map(|it| values.keep_for = Some(it)),
-                "when-full" => it
-                    .choice(&WHEN_FULL)
-                    .map(|it| values.is_protected = Some(it)),
-                "notify-expiry" => it.boolean().map(|it| values.notifies_expiry = Some(it)),
-                "feed" => it.boolean().map(|it| values.is_feed = Some(it)),
-                _ => it
-                    .choice(&TopicOrder::ALL)
-                    .map(|it| values.order = Some(it)),
-            };
-            set.map_err(|refusal| format!("{key} of {prefix} {refusal}"))?;
+            values
+                .set(key, &Given::Text(value.into()))
+                .map_err(|refusal| format!("{key} of {prefix} {refusal}"))?;
         }
         Ok(values)
+    }
+
+    fn set(&mut self, key: &str, given: &Given) -> Result<(), Refusal> {
+        match key {
+            "keep" => self.keep = Some(read_keep(given)?),
+            "keep-for" => self.keep_for = Some(given.duration(KEEP_FOR)?),
+            "when-full" => self.is_protected = Some(given.choice(&WHEN_FULL)?),
+            "notify-expiry" => self.notifies_expiry = Some(given.boolean()?),
+            "feed" => self.is_feed = Some(given.boolean()?),
+            _ => self.order = Some(given.choice(&TopicOrder::ALL)?),
+        }
+        Ok(())
     }
 }
 

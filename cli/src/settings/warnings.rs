@@ -43,9 +43,10 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
     let patterns = names.filter(|(_, name)| wildcard_hint(name.as_bytes()).is_some());
     let patterns = patterns.map(|(setting, name)| {
         let (key, text) = RuleSubject::of(name).setting();
-        let prefix = match key.starts_with("group") {
-            true => "group-prefix",
-            false => "prefix",
+        let prefix = if key.starts_with("group") {
+            "group-prefix"
+        } else {
+            "prefix"
         };
         format!(
             "{setting}: there are no wildcards, so this rule applies only to the {key} {text:?}; \
@@ -81,7 +82,8 @@ fn doubled_group_mark(rule_name: &str) -> Option<String> {
 /// Under systemd's `PrivateTmp`, the node listens in a folder that no other program sees.
 fn private_folder(endpoint: &Endpoint, mounts: &str) -> Option<String> {
     let address = endpoint.address.to_string();
-    let path = Path::new(address.split_once("ipc://")?.1);
+    let (_, path) = address.split_once("ipc://")?;
+    let path = Path::new(path);
     let private = mounts.lines().filter(|it| it.contains("/systemd-private-"));
     let mut folders = private.filter_map(|it| it.split(' ').nth(4));
     let folder = folders.find(|it| path.starts_with(it))?;
@@ -99,7 +101,8 @@ pub(crate) fn shorter_expiries(old: &NodeConfig, new: &NodeConfig) -> Vec<String
         let matching = matching.filter(|it| rule.prefix.starts_with(&it.prefix));
         let before = matching.max_by_key(|it| it.prefix.len())?;
         let time = rule.keep_for?;
-        (before.keep > 0 && before.keep_for.is_none_or(|it| it > time)).then(|| {
+        let was_longer = before.keep_for.is_none_or(|it| it > time);
+        (before.keep > 0 && was_longer).then(|| {
             format!(
                 "topic: once all members have keep-for = {} for {:?}, its older values are erased \
                  at once: if you need them, undo this before you reload the last node",
@@ -212,13 +215,12 @@ fn clients_of(rule: &ClientRule) -> String {
 fn without_rule(security: &Security) -> Option<String> {
     let names = BTreeSet::from_iter(security.expanded_rules().into_iter().map(|it| it.name));
     let has_rule = |name: &str| names.contains(name);
-    let clients = security
-        .clients
-        .as_ref()
-        .filter(|_| !security.rules.is_empty())?;
-    let name = clients
-        .values()
-        .find(|it| !has_rule(it) && !has_rule(ANY_CLIENT))?;
+    if security.rules.is_empty() || has_rule(ANY_CLIENT) {
+        return None;
+    }
+
+    let clients = security.clients.as_ref()?;
+    let name = clients.values().find(|it| !has_rule(it))?;
     Some(format!(
         "client: {name} has no rule, so it may do everything: add one for it, or one with name = \
          \"{ANY_CLIENT}\" for all others"

@@ -104,16 +104,18 @@ fn query(name: &str, service: &Service) -> Result<ServiceStatus> {
 
 /// Waits until a service leaves this state, as long as it reports progress.
 fn wait(name: &str, service: &Service, pending: ServiceState) -> Result<ServiceState> {
-    let mut seen = (0, Instant::now());
+    let mut checkpoint = 0;
+    let mut progress_at = Instant::now();
     loop {
         let status = query(name, service)?;
         if status.current_state != pending {
             return Ok(status.current_state);
         }
-        if status.checkpoint != seen.0 {
-            seen = (status.checkpoint, Instant::now());
+        if status.checkpoint != checkpoint {
+            checkpoint = status.checkpoint;
+            progress_at = Instant::now();
         }
-        if seen.1.elapsed() > HUNG {
+        if progress_at.elapsed() > HUNG {
             bail!("{name} does not respond: end its process in the task manager");
         }
         std::thread::sleep(PAUSE);

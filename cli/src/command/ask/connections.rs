@@ -67,12 +67,11 @@ fn endpoints(endpoints: &[Endpoint]) -> Table {
         ("LAST ERROR", Left),
     ]);
     for endpoint in endpoints {
-        let error = endpoint
-            .last_error
-            .as_ref()
-            .zip(endpoint.last_error_seconds);
-        let error = error.map(|(error, seconds)| format!("{} ago: {error}", age(seconds)));
-        // For people, standby is the state of a node without data.
+        let error = match (&endpoint.last_error, endpoint.last_error_seconds) {
+            (Some(error), Some(seconds)) => format!("{} ago: {error}", age(seconds)),
+            _ => String::new(),
+        };
+        // Users know "standby" as the state of a node that owns no data, so show another word.
         let state = endpoint.state.replace("standby", "passive");
         table.row([
             format!("{} {}", endpoint.role, endpoint.address),
@@ -80,7 +79,7 @@ fn endpoints(endpoints: &[Endpoint]) -> Table {
             endpoint.name.clone().unwrap_or_default(),
             format!("{state} for {}", age(endpoint.state_seconds)),
             thousands(endpoint.connections.into()),
-            error.unwrap_or_default(),
+            error,
         ]);
     }
     table
@@ -107,7 +106,7 @@ fn note(connection: &Connection) -> String {
         );
     let dropped = connection.seconds_since_drop;
     let dropped = dropped.map(|seconds| format!("last drop {} ago", age(seconds)));
-    let held = connection.paused.then(|| "throttled".to_string());
+    let throttled = connection.paused.then(|| "throttled".to_string());
     let denied = connection.denied.iter().map(|(right, count)| {
         let count = thousands(*count);
         let names = connection.denied_names.get(right);
@@ -120,7 +119,7 @@ fn note(connection: &Connection) -> String {
         .iter()
         .map(ToString::to_string)
         .chain(connection.client.clone());
-    let standing = connection.name.iter().map(|name| {
+    let tenure = connection.name.iter().map(|name| {
         if connection.delivers {
             format!("{name}: active")
         } else {
@@ -135,11 +134,11 @@ fn note(connection: &Connection) -> String {
     let notes = name
         .chain(roles(connection))
         .chain(endpoint)
-        .chain(standing)
+        .chain(tenure)
         .chain(denied)
         .chain(full)
         .chain(dropped)
-        .chain(held);
+        .chain(throttled);
 
     let notes: Vec<String> = notes.collect();
     notes.join(", ")
@@ -154,7 +153,7 @@ fn roles(connection: &Connection) -> impl Iterator<Item = String> {
         ("follows", &connection.follows),
     ];
     all.into_iter()
-        .filter(|it| !it.1.is_empty())
+        .filter(|(_, names)| !names.is_empty())
         .map(|(verb, names)| format!("{verb} {}", quoted(names)))
         .chain(connection.truncated.then(|| "and more".into()))
 }
@@ -187,7 +186,7 @@ mod tests {
             seconds_since_drop: Some(2.0),
             ..Connection::default()
         };
-        let held = Connection {
+        let throttled = Connection {
             paused: true,
             ..Connection::default()
         };
@@ -201,7 +200,7 @@ mod tests {
             ..Connection::default()
         };
         let shown = table(&Connections {
-            connections: vec![slow, held, refused, passive],
+            connections: vec![slow, throttled, refused, passive],
             endpoints: Vec::new(),
         });
         assert!(shown.contains("desk: passive"), "{shown}");

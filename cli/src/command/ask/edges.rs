@@ -34,7 +34,7 @@ pub(crate) struct EdgesArgs {
 pub(crate) fn run(args: &EdgesArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     if let Some(name) = &args.forget
-        && let Answer::No(reason) = http::delete(node, "edges", &[("name", name)])?
+        && let Answer::Refused(reason) = http::delete(node, "edges", &[("name", name)])?
     {
         stderr::print(&format!("{node}: {}", printable(&reason)));
         return Ok(Outcome::Negative);

@@ -55,9 +55,9 @@ fn table(report: &Members) -> String {
         counted(in_view as u64, "member"),
         report.view_hash
     );
-    for it in report.members.iter().filter_map(standby::explain) {
-        text += &format!("\n{}", printable(&it.text));
-        if let Some(kind) = it.kind {
+    for explanation in report.members.iter().filter_map(standby::explain) {
+        text += &format!("\n{}", printable(&explanation.text));
+        if let Some(kind) = explanation.kind {
             text += &format!(" ({})", kind.remedy);
         }
     }

@@ -16,6 +16,7 @@ use zmesh_node::report::current::{Queue, Queues};
 
 use self::actions::Action;
 pub(crate) use self::actions::{QueueArgs, valid_everywhere};
+use self::change::Removal;
 use self::tasks::{dead_table, running_table, waiting_table};
 use super::AskArgs;
 use super::settings::{self, Subject};
@@ -61,8 +62,8 @@ fn list<T: DeserializeOwned>(
 ) -> Result<Outcome> {
     let node = args.target.node();
     let body = match http::get(node, path, query)? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => {
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => {
             stderr::print(&format!("{node}: {}", printable(&reason)));
             return Ok(Outcome::Negative);
         }
@@ -94,15 +95,15 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
     );
 
     match action {
-        // A queue can have this name, and scripts that ask for it must not get others.
+        // A queue can be called `list` or `ls`. A script that asks for it must not get all queues.
         None if matches!(name, "list" | "ls") && !ask.json && !is_listed(ask, name)? => run(ask),
         None => show(ask, name),
         Some(Action::Settings(_)) => show_settings(ask, name),
-        Some(Action::Purge(_)) => change::remove(args, name, false),
-        Some(Action::Delete(_)) => change::remove(args, name, true),
+        Some(Action::Purge(_)) => change::remove(args, name, Removal::WaitingTasks),
+        Some(Action::Delete(_)) => change::remove(args, name, Removal::Queue),
         Some(action) => match action.id()? {
             Some(id) => act_on_task(args, name, id, &action),
-            None if is_there(ask, name)? => act_on_queue(args, name, &action),
+            None if exists(ask, name)? => act_on_queue(args, name, &action),
             None => Ok(Outcome::Negative),
         },
     }
@@ -153,8 +154,8 @@ fn show_settings(args: &AskArgs, name: &str) -> Result<Outcome> {
 fn all(args: &AskArgs) -> Result<(Queues, Missing)> {
     let node = args.target.node();
     let body = match http::get(node, "queues", &[])? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => bail!("{node}: {}", printable(&reason)),
     };
     Ok((http::read(node, &body)?, Missing::of(&body)))
 }
@@ -176,7 +177,8 @@ fn hint_at_group(report: &Queues, name: &str) {
 }
 
 fn is_listed(args: &AskArgs, name: &str) -> Result<bool> {
-    Ok(all(args)?.0.queues.iter().any(|it| it.name == name))
+    let (report, _) = all(args)?;
+    Ok(report.queues.iter().any(|it| it.name == name))
 }
 
 /// The state of a queue. If it does not exist, the reason is printed.
@@ -212,7 +214,7 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
     Ok(Some((report, absent)))
 }
 
-fn is_there(args: &AskArgs, name: &str) -> Result<bool> {
+fn exists(args: &AskArgs, name: &str) -> Result<bool> {
     Ok(find(args, name)?.is_some())
 }
 
@@ -231,13 +233,13 @@ fn show(args: &AskArgs, name: &str) -> Result<Outcome> {
             json["settings"] = serde_json::to_value(applied.settings)?;
             json.to_string()
         }
-        (false, None) => described(&report.queues),
-        (false, Some(applied)) => described(&report.queues) + "\n\n" + &settings::table(&applied),
+        (false, None) => describe(&report.queues),
+        (false, Some(applied)) => describe(&report.queues) + "\n\n" + &settings::table(&applied),
     })?;
     Ok(absent.report())
 }
 
-fn described(queues: &[Queue]) -> String {
+fn describe(queues: &[Queue]) -> String {
     let mut lines = Vec::new();
     for queue in queues {
         let replica = match (&queue.copy, queue.copied) {
@@ -282,24 +284,24 @@ fn described(queues: &[Queue]) -> String {
     lines.join("\n")
 }
 
-/// Why it does not deliver as usual.
+/// Why the queue does not deliver as usual.
 fn state(queue: &Queue) -> Option<String> {
-    let outage = |seconds| format!("outage for {}", output::age(seconds));
-    match queue.paused {
-        true => Some("paused".into()),
-        false
-            if queue.untaken > 0 && queue.copy.is_none() && queue.outage_for_seconds.is_none() =>
-        {
-            Some(format!("{} uncommitted", thousands(queue.untaken)))
-        }
-        false => queue.outage_for_seconds.map(outage),
+    if queue.paused {
+        Some("paused".into())
+    } else if let Some(seconds) = queue.outage_for_seconds {
+        Some(format!("outage for {}", output::age(seconds)))
+    } else if queue.untaken > 0 && queue.copy.is_none() {
+        Some(format!("{} uncommitted", thousands(queue.untaken)))
+    } else {
+        None
     }
 }
 
 fn disks(queue: &Queue) -> String {
     match queue.disks {
         0 => "none: only in memory".into(),
-        disks => format!("{disks} of {}", 1 + u8::from(queue.copy.is_some())),
+        disks if queue.copy.is_some() => format!("{disks} of 2"),
+        disks => format!("{disks} of 1"),
     }
 }
 
@@ -334,10 +336,14 @@ fn rows(queues: &[Queue]) -> String {
         ("WORKERS", Right),
         ("AT", Left),
     ];
-    columns.extend(has_disks.then_some(("DISKS", Left)));
+    if has_disks {
+        columns.push(("DISKS", Left));
+    }
 
     let has_states = queues.iter().any(|it| state(it).is_some());
-    columns.extend(has_states.then_some(("STATE", Left)));
+    if has_states {
+        columns.push(("STATE", Left));
+    }
     let mut table = Table::new(&columns);
     for queue in queues {
         let nodes: BTreeSet<&str> = queue.workers.iter().map(|it| it.node.as_str()).collect();
@@ -348,7 +354,7 @@ fn rows(queues: &[Queue]) -> String {
         } else {
             format!("{replica} (incomplete)")
         };
-        let cells = [
+        let mut cells = vec![
             queue.name.clone(),
             queue.owner.clone(),
             replica,
@@ -367,8 +373,13 @@ fn rows(queues: &[Queue]) -> String {
             nodes.join(", "),
         ];
 
-        let cells = cells.into_iter().chain(has_disks.then(|| disks(queue)));
-        table.row(cells.chain(has_states.then(|| state(queue).unwrap_or("-".into()))));
+        if has_disks {
+            cells.push(disks(queue));
+        }
+        if has_states {
+            cells.push(state(queue).unwrap_or("-".into()));
+        }
+        table.row(cells);
     }
 
     table.to_string()
@@ -428,7 +439,7 @@ mod tests {
              thumbs  b      c          1,200          2     0     7        1  a\n\
              no response from d: their queues are missing"
         );
-        let text = described(&[queue]);
+        let text = describe(&[queue]);
         assert!(text.contains("c, complete"), "{text}");
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn print(args: &AskArgs, subject: Subject<'_>) -> Result<Outcome> {
     Ok(Outcome::Done)
 }
 
-/// Asks the `owner`, because its rules apply to the tasks while those of the nodes differ.
+/// Asks the `owner`, because its rules apply if the nodes have different ones.
 pub(super) fn at(node: &Address, owner: &str, subject: Subject<'_>) -> Result<EffectiveSettings> {
     let (name, is_service) = match subject {
         Subject::Queue(name) => (name, "false"),
@@ -45,9 +45,9 @@ pub(super) fn at(node: &Address, owner: &str, subject: Subject<'_>) -> Result<Ef
 
 pub(super) fn table(report: &EffectiveSettings) -> String {
     let mut table = Table::new(&[("SETTING", Left), ("VALUE", Left), ("FROM", Left)]);
-    for it in &report.settings {
-        let origin = it.rule.clone().unwrap_or("default".into());
-        table.row([it.key.clone(), it.value.clone(), origin]);
+    for setting in &report.settings {
+        let origin = setting.rule.clone().unwrap_or("default".into());
+        table.row([setting.key.clone(), setting.value.clone(), origin]);
     }
     let edition = report.edition;
     let node = printable(&report.node);
@@ -60,7 +60,7 @@ fn get<T: serde::de::DeserializeOwned>(
     query: &[(&str, &str)],
 ) -> Result<T> {
     match http::get(node, path, query)? {
-        Answer::Yes(body) => http::read(node, &body),
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        Answer::Body(body) => http::read(node, &body),
+        Answer::Refused(reason) => bail!("{node}: {}", printable(&reason)),
     }
 }

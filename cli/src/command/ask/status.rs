@@ -19,7 +19,7 @@ pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
 
 /// The line about the uplink of an edge. Older nodes do not know this request.
 fn uplink(args: &AskArgs) -> Option<String> {
-    let Ok(Answer::Yes(body)) = http::get(args.target.node(), "edges", &[]) else {
+    let Ok(Answer::Body(body)) = http::get(args.target.node(), "edges", &[]) else {
         return None;
     };
     let uplink = serde_json::from_str::<Edges>(&body).ok()?.uplink?;

@@ -14,14 +14,16 @@ pub(super) struct Clock {
 
 impl Clock {
     pub(super) fn for_backup(plan: &BackupPlan) -> Self {
-        Self::showing(medians(plan, own())[1])
+        let [_, upper] = medians(plan, own());
+        Self::starting_at(upper)
     }
 
     pub(super) fn for_restore(plan: &BackupPlan) -> Self {
-        Self::showing(medians(plan, own())[0])
+        let [lower, _] = medians(plan, own());
+        Self::starting_at(lower)
     }
 
-    fn showing(wall: Duration) -> Self {
+    fn starting_at(wall: Duration) -> Self {
         let read_at = Instant::now();
         Self { wall, read_at }
     }

@@ -14,9 +14,9 @@ const SHOWN: usize = 10;
 pub(super) fn restrict(rows: &mut Rows, wanted: &[String]) -> Result<()> {
     for name in wanted {
         ensure!(
-            rows.queues().any(|it| selects(name, it.0)),
+            rows.queues().any(|(queue, _)| selects(name, queue)),
             "the backup has no tasks of {name:?}. Its queues are: {}",
-            list(rows.queues().map(|it| it.0))
+            list(rows.queues().map(|(queue, _)| queue))
         );
     }
     if !wanted.is_empty() {
@@ -31,17 +31,18 @@ pub(super) fn repeats(rows: &Rows) -> Option<String> {
         format!(
             "warning: --again repeats the finished tasks of all queues ({}). To restore one, add \
              --queue QUEUE",
-            list(rows.queues().map(|it| it.0))
+            list(rows.queues().map(|(queue, _)| queue))
         )
     })
 }
 
 /// Names the queues that a restore may pause.
 pub(super) fn pauses(rows: &Rows) -> Option<String> {
-    rows.queues().any(|it| it.1).then(|| {
+    let paused = || rows.queues().filter(|(_, is_paused)| *is_paused);
+    (paused().count() > 0).then(|| {
         format!(
             "paused in this backup: {}. `zmesh queue resume QUEUE` ends a pause",
-            list(rows.queues().filter(|it| it.1).map(|it| it.0))
+            list(paused().map(|(queue, _)| queue))
         )
     })
 }
@@ -51,7 +52,7 @@ fn selects(wanted: &str, queue: &[u8]) -> bool {
     let wanted = text::bytes(wanted);
     let is_group = wanted.starts_with(GROUP) && !wanted.contains(&b' ');
     let rest = queue.strip_prefix(&wanted[..]);
-    rest.is_some_and(|it| it.is_empty() || is_group && it.starts_with(b" "))
+    rest.is_some_and(|rest| rest.is_empty() || (is_group && rest.starts_with(b" ")))
 }
 
 fn list<'a>(mut queues: impl Iterator<Item = &'a [u8]>) -> String {

@@ -104,7 +104,7 @@ impl Socket {
 
     /// The first three frames of the last received message. Missing ones are empty.
     pub(super) fn frames(&self) -> [&[u8]; 3] {
-        let mut all = frames(&self.buffer, self.last.clone()).map(|it| &self.buffer[it.1]);
+        let mut all = frames(&self.buffer, self.last.clone()).map(|(_, range)| &self.buffer[range]);
         [(); 3].map(|()| all.next().unwrap_or_default())
     }
 
@@ -143,7 +143,7 @@ impl Socket {
                 self.rest.end += length;
                 Ok(true)
             }
-            Err(it) if matches!(it.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 Ok(false)
             }
             Err(error) => Err(error.into()),

@@ -112,10 +112,10 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
             "systems": systems.json(),
             "sync_seconds": sync.as_secs_f64(),
         });
-        for it in series {
-            let name = it.name.to_lowercase().replace(' ', "_");
-            all["acks_per_second"][&name] = it.rate().json();
-            all["one_at_a_time"][&name] = it.single.json();
+        for system in series {
+            let name = system.name.to_lowercase().replace(' ', "_");
+            all["acks_per_second"][&name] = system.rate().json();
+            all["one_at_a_time"][&name] = system.single.json();
         }
         return Ok(all.to_string());
     }
@@ -126,20 +126,20 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
         plan.size, plan.in_flight
     );
     let on_disk = series[1].rate().median;
-    for (name, it) in series.iter().map(|it| (it.name, it.rate())) {
-        let [median, min, max] = [it.median, it.min, it.max].map(|it| thousands(it as u64));
+    for (name, rate) in series.iter().map(|it| (it.name, it.rate())) {
+        let [median, min, max] = [rate.median, rate.min, rate.max].map(|it| thousands(it as u64));
         text += &format!("\n{name:<16} {median:>9} ({min} to {max})");
         if name != "disk" {
             text += &format!(
                 ": with disks, zmesh has {:.2} times this",
-                on_disk / it.median
+                on_disk / rate.median
             );
         }
     }
 
     text += "\n\none acked push at a time";
-    for it in &series {
-        text += &format!("\n{:<16} {}", it.name, it.single.text());
+    for system in &series {
+        text += &format!("\n{:<16} {}", system.name, system.single.text());
     }
 
     let has = |name| series.iter().any(|it| it.name == name);
@@ -182,18 +182,21 @@ fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
     // Single pushes come first, because a disk goes on erasing a large queue after its deletion.
     for run in 1..=plan.runs {
         stderr::print(&format!("one at a time {run}/{}", plan.runs));
-        for it in &mut all {
-            let times = it.with_queue(plan, format!("single{run}"), single::times)?;
-            it.single.add_run(times);
+        for series in &mut all {
+            let times = series.with_queue(plan, format!("single{run}"), single::times)?;
+            series.single.add_run(times);
         }
     }
 
     for run in 1..=plan.runs {
-        for it in &mut all {
-            let rate = it.with_queue(plan, format!("bench{run}"), acks_per_second)?;
-            it.rates.push(rate);
+        for series in &mut all {
+            let rate = series.with_queue(plan, format!("bench{run}"), acks_per_second)?;
+            series.rates.push(rate);
             let rate = thousands(rate as u64);
-            stderr::print(&format!("{} {run}/{} {rate} tasks/s", it.name, plan.runs));
+            stderr::print(&format!(
+                "{} {run}/{} {rate} tasks/s",
+                series.name, plan.runs
+            ));
         }
     }
 
@@ -254,10 +257,8 @@ impl Pusher for MeshPusher {
         let mut acks = 0;
         let mut frame = zmq::Message::new();
         loop {
-            match self
-                .socket
-                .recv(&mut frame, zmq::DONTWAIT * i32::from(acks > 0))
-            {
+            let flags = if acks > 0 { zmq::DONTWAIT } else { 0 };
+            match self.socket.recv(&mut frame, flags) {
                 Err(zmq::Error::EAGAIN) if acks > 0 => return Ok(acks),
                 received => received.context("no ack: lower --count, if the queue is full")?,
             }
@@ -273,7 +274,9 @@ impl Pusher for MeshPusher {
     fn finish(&mut self) -> Result<()> {
         let node = self.node.to_string().parse().map_err(anyhow::Error::msg)?;
         // A large queue may take several requests.
-        while let http::Answer::No(_) = http::delete(&node, "queues", &[("queue", &self.queue)])? {}
+        while let http::Answer::Refused(_) =
+            http::delete(&node, "queues", &[("queue", &self.queue)])?
+        {}
         Ok(())
     }
 }

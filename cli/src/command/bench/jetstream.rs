@@ -25,7 +25,7 @@ impl JetStream {
     /// Connects, and creates a stream.
     pub(super) fn connect(server: SocketAddr, stream: String) -> Result<Self> {
         let inbox = format!("inbox.{stream}");
-        let mut it = Self {
+        let mut client = Self {
             publisher: Publisher::connect(server)?,
             replies: Subscriber::connect(server, &inbox)?,
             stream,
@@ -33,14 +33,14 @@ impl JetStream {
         };
 
         let config = json!({
-            "name": it.stream,
-            "subjects": [it.stream],
+            "name": client.stream,
+            "subjects": [client.stream],
             "retention": "workqueue",
             "storage": "file",
             "num_replicas": 3,
         });
-        it.call("CREATE", &config.to_string())?;
-        Ok(it)
+        client.call("CREATE", &config.to_string())?;
+        Ok(client)
     }
 
     /// Repeats a request of the API for streams until it succeeds.

@@ -60,7 +60,7 @@ pub(super) fn run(plan: &Plan, rate: u64, seconds: u64) -> Result<Latency> {
         zero_nanos: std::sync::OnceLock::new(),
     };
 
-    let (late, heard) = thread::scope(|scope| {
+    let (send_delays, results) = thread::scope(|scope| {
         let pace = &pace;
         let senders: Vec<_> = publishers
             .into_iter()
@@ -72,14 +72,14 @@ pub(super) fn run(plan: &Plan, rate: u64, seconds: u64) -> Result<Latency> {
             .enumerate()
             .map(|(number, socket)| scope.spawn(move || pace.subscribe(plan, number, socket)))
             .collect();
-        let late: Result<Vec<_>> = senders.into_iter().map(joined).collect();
-        let heard: Result<Vec<_>> = receivers.into_iter().map(joined).collect();
-        anyhow::Ok((late?, heard?))
+        let send_delays: Result<Vec<_>> = senders.into_iter().map(joined).collect();
+        let results: Result<Vec<_>> = receivers.into_iter().map(joined).collect();
+        anyhow::Ok((send_delays?, results?))
     })?;
 
-    let all_late = merged(late)?;
-    let lost = plan.lost(pace.count, heard.iter().map(|(_, received)| *received));
-    let all = merged(heard.into_iter().map(|(histogram, _)| histogram))?;
+    let all_send_delays = merged(send_delays)?;
+    let lost = plan.lost(pace.count, results.iter().map(|(_, received)| *received));
+    let all = merged(results.into_iter().map(|(histogram, _)| histogram))?;
     let at = |quantile| all.value_at_quantile(quantile) as f64 / 1e3;
     Ok(Latency {
         p50_us: at(0.5),
@@ -87,7 +87,7 @@ pub(super) fn run(plan: &Plan, rate: u64, seconds: u64) -> Result<Latency> {
         p99_us: at(0.99),
         p999_us: at(0.999),
         max_us: all.max() as f64 / 1e3,
-        publisher_p99_us: all_late.value_at_quantile(0.99) as f64 / 1e3,
+        publisher_p99_us: all_send_delays.value_at_quantile(0.99) as f64 / 1e3,
         messages: all.len(),
         lost,
     })
@@ -141,7 +141,7 @@ impl Pace {
 
     /// Sends every message of one publisher when it is due. Returns the delays of the sends.
     fn publish(&self, plan: &Plan, number: usize, mut socket: Publisher) -> Result<Histogram<u64>> {
-        let mut late = histogram()?;
+        let mut send_delays = histogram()?;
         let mut payload = vec![b'x'; plan.size.max(STAMP_BYTES)];
         let zero = self.begin();
         for message in (number as u64..self.count).step_by(plan.publishers) {
@@ -154,13 +154,13 @@ impl Pace {
             let topic = &plan.topics[message as usize % plan.topics.len()];
             socket.send(topic, &payload)?;
             socket.flush()?;
-            late.saturating_record(self.now_nanos().saturating_sub(due));
+            send_delays.saturating_record(self.now_nanos().saturating_sub(due));
         }
 
         while self.listening.load(Acquire) > 0 {
             socket.pause(Duration::from_millis(1));
         }
-        Ok(late)
+        Ok(send_delays)
     }
 
     /// Sleeps for most of the time, and yields for the rest.

@@ -13,7 +13,7 @@ use super::ends::{RECEIVE_TIMEOUT_MS, Received};
 const BUFFER_BYTES: usize = 64 << 10;
 /// The server disconnects clients that do not answer its pings for minutes, so publishers check for
 /// pings this often.
-const LOOK_FOR_PINGS: Duration = Duration::from_secs(30);
+const PING_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Suffix of the subjects of probes.
 const PROBE: &[u8] = b".probe";
 
@@ -30,7 +30,7 @@ fn connect(server: SocketAddr) -> Result<TcpStream> {
 /// The version that a server announces.
 pub(super) fn version(server: SocketAddr) -> Option<String> {
     let stream = connect(server).ok()?;
-    stream.set_read_timeout(Some(LOOK_FOR_PINGS)).ok()?;
+    stream.set_read_timeout(Some(PING_CHECK_INTERVAL)).ok()?;
     let line = BufReader::new(stream).lines().next()?.ok()?;
     let info: serde_json::Value = serde_json::from_str(line.strip_prefix("INFO ")?).ok()?;
     info["version"].as_str().map(String::from)
@@ -69,7 +69,7 @@ impl Publisher {
     }
 
     pub(super) fn flush(&mut self) -> Result<()> {
-        if self.pings_checked_at.elapsed() > LOOK_FOR_PINGS {
+        if self.pings_checked_at.elapsed() > PING_CHECK_INTERVAL {
             self.pings_checked_at = Instant::now();
             self.answer_pings()?;
         }
@@ -77,10 +77,10 @@ impl Publisher {
     }
 
     fn answer_pings(&mut self) -> Result<()> {
-        let mut said = [0; 4096];
+        let mut input = [0; 4096];
         let stream = self.stream.get_mut();
         stream.set_nonblocking(true)?;
-        let read = stream.read(&mut said);
+        let read = stream.read(&mut input);
         stream.set_nonblocking(false)?;
         match read {
             // An extra PONG does no harm.
@@ -171,16 +171,16 @@ impl Subscriber {
     fn read_within(&mut self, milliseconds: u16) -> Result<bool> {
         if milliseconds == 0 {
             self.stream.set_nonblocking(true)?;
-            let came = self.read();
+            let has_read = self.read();
             self.stream.set_nonblocking(false)?;
-            return came;
+            return has_read;
         }
         let before = self.stream.read_timeout()?;
         let timeout = Duration::from_millis(milliseconds.into());
         self.stream.set_read_timeout(Some(timeout))?;
-        let came = self.read();
+        let has_read = self.read();
         self.stream.set_read_timeout(before)?;
-        came
+        has_read
     }
 
     /// Reads the available bytes; false if there are none.
@@ -199,7 +199,7 @@ impl Subscriber {
                 self.rest.end += length;
                 Ok(true)
             }
-            Err(error) if is_silence(&error) => Ok(false),
+            Err(error) if is_timeout(&error) => Ok(false),
             Err(error) => Err(error),
         }
     }
@@ -269,7 +269,7 @@ fn number(text: &[u8]) -> Option<usize> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-fn is_silence(error: &std::io::Error) -> bool {
+fn is_timeout(error: &std::io::Error) -> bool {
     use ErrorKind::{Interrupted, TimedOut, WouldBlock};
     matches!(error.kind(), Interrupted | TimedOut | WouldBlock)
 }
@@ -281,13 +281,13 @@ mod tests {
     use super::*;
 
     /// The messages that a client receives if a server's output arrives in pieces of this size.
-    fn received(said: &[u8], piece: usize) -> Vec<(Received, Vec<u8>)> {
+    fn received(input: &[u8], piece: usize) -> Vec<(Received, Vec<u8>)> {
         let server = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = server.local_addr().expect("bound");
         let mut client = Subscriber::connect(address, "t").expect("it listens");
         let (mut stream, _) = server.accept().expect("it has connected");
         let mut all = Vec::new();
-        for piece in said.chunks(piece) {
+        for piece in input.chunks(piece) {
             stream.write_all(piece).expect("the client reads");
             client.read().expect("something has come");
             while let Some(next) = client.next().expect("it is well formed") {
@@ -310,17 +310,17 @@ mod tests {
 
     #[test]
     fn messages_are_found_however_they_arrive() {
-        let mut said =
+        let mut input =
             b"INFO {}\r\nPING\r\nMSG t 1 3\r\na\r\n\r\nMSG t.1 2 reply 0\r\n\r\n".to_vec();
-        said.extend(b"MSG t.probe 2 8\r\n\x07\0\0\0\0\0\0\0\r\n");
+        input.extend(b"MSG t.probe 2 8\r\n\x07\0\0\0\0\0\0\0\r\n");
         let seven = 7_u64.to_le_bytes().to_vec();
         let expected = [
             (Received::Message, b"a\r\n".to_vec()),
             (Received::Message, Vec::new()),
             (Received::Probe(7), seven),
         ];
-        for piece in [1, 7, said.len()] {
-            assert_eq!(received(&said, piece), expected, "in pieces of {piece}");
+        for piece in [1, 7, input.len()] {
+            assert_eq!(received(&input, piece), expected, "in pieces of {piece}");
         }
     }
 }

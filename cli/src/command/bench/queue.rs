@@ -38,11 +38,14 @@ pub(super) struct Plan {
 pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
     let mut rates = Vec::new();
     let mut acked = Vec::new();
-    let mut again = 0;
+    let mut total_redelivered = 0;
     for run in 1..=plan.runs {
         let kinds = [(false, "queue", &mut rates), (true, "acked", &mut acked)];
-        for (is_acked, name, rates) in kinds.into_iter().filter(|it| plan.with_acks || !it.0) {
-            let (seconds, marked) = one(plan, is_acked)?;
+        for (is_acked, name, rates) in kinds {
+            if is_acked && !plan.with_acks {
+                continue;
+            }
+            let (seconds, redelivered) = run_once(plan, is_acked)?;
             let rate = plan.count as f64 / seconds;
             stderr::print(&format!(
                 "{name} {run}/{} {} tasks/s",
@@ -50,7 +53,7 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
                 thousands(rate as u64)
             ));
             rates.push(rate);
-            again += marked;
+            total_redelivered += redelivered;
         }
     }
 
@@ -64,7 +67,7 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
             "runs": plan.runs,
             "tasks_per_second": spread.json(),
             "systems": systems.json(),
-            "redelivered": again,
+            "redelivered": total_redelivered,
         });
         if let Some(acked) = acked {
             all["acked_tasks_per_second"] = json!(acked.json());
@@ -80,7 +83,7 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
     });
     Ok(format!(
         "{systems}\ntasks of {} bytes, {} a run: {} a second pushed, delivered and done \
-         ({} to {}); {again} were redelivered{acked}",
+         ({} to {}); {total_redelivered} were redelivered{acked}",
         plan.size,
         thousands(plan.count),
         thousands(spread.median as u64),
@@ -91,7 +94,7 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
 
 /// One run. Returns the seconds from the first push to the last task, and the number of
 /// redeliveries.
-fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
+fn run_once(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
     let queue = format!("bench.{}", super::unique());
     let (from, to) = plan.path.nodes().context("tasks go through a mesh")?;
     if matches!(plan.path, Path::Rust { .. }) {
@@ -99,13 +102,13 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
     }
 
     let context = zmq::Context::new();
-    let patience = i32::try_from(plan.timeout.as_millis()).unwrap_or(i32::MAX);
+    let timeout_ms = i32::try_from(plan.timeout.as_millis()).unwrap_or(i32::MAX);
     let connect = |kind, address: SocketAddr| -> Result<zmq::Socket> {
         let socket = context.socket(kind)?;
         socket.set_ipv6(address.is_ipv6())?;
         // When the worker closes its socket, its last `done` messages must still reach the node, or
         // their tasks would stay in the queue.
-        socket.set_linger(patience)?;
+        socket.set_linger(timeout_ms)?;
         socket.connect(&format!("tcp://{address}"))?;
         Ok(socket)
     };
@@ -113,9 +116,9 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
     let worker = connect(zmq::DEALER, to[0])?;
     let pusher = connect(if is_acked { zmq::DEALER } else { zmq::PUSH }, from)?;
     worker.send_multipart(["$zmesh.work", &queue, &CREDIT.to_string()], 0)?;
-    pusher.set_sndtimeo(patience)?;
-    pusher.set_rcvtimeo(patience)?;
-    worker.set_rcvtimeo(patience)?;
+    pusher.set_sndtimeo(timeout_ms)?;
+    pusher.set_rcvtimeo(timeout_ms)?;
+    worker.set_rcvtimeo(timeout_ms)?;
 
     let count = plan.count;
     let body = vec![b'x'; plan.size];
@@ -123,15 +126,15 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
     let push = if is_acked { push_acked } else { push };
     // The socket stays open, because its messages may still be in flight.
     let pushing = thread::spawn(move || push(&pusher, &queue, &body, count).map(|()| pusher));
-    let mut first = 0;
-    let mut marked = 0;
+    let mut delivered = 0;
+    let mut redelivered = 0;
     let mut id = zmq::Message::new();
     let mut rest = zmq::Message::new();
-    while first < count {
+    while delivered < count {
         match worker.recv(&mut id, 0) {
             Ok(()) => {}
             Err(zmq::Error::EAGAIN) => bail!(
-                "no task in time, after {first} of {count}: `zmesh queues` shows the waiting \
+                "no task in time, after {delivered} of {count}: `zmesh queues` shows the waiting \
                  tasks; \
                  --timeout waits longer"
             ),
@@ -145,21 +148,21 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
         }
 
         if id.contains(&b'.') {
-            marked += 1
+            redelivered += 1
         } else {
-            first += 1
+            delivered += 1
         }
         worker.send(&b"$zmesh.done"[..], zmq::SNDMORE)?;
         worker.send(&id[..], 0)?;
     }
 
     match pushing.join() {
-        Ok(pusher) => pusher.map(|_| (start.elapsed().as_secs_f64(), marked)),
+        Ok(pusher) => pusher.map(|_| (start.elapsed().as_secs_f64(), redelivered)),
         Err(_) => bail!("the pusher has panicked"),
     }
 }
 
-/// Like [`one`], with `zmesh-client`.
+/// Like [`run_once`], with `zmesh-client`.
 fn encrypted(
     plan: &Plan,
     ends: [SocketAddr; 2],
@@ -186,31 +189,31 @@ fn encrypted(
     };
 
     let start = Instant::now();
-    let mut first = 0;
-    let mut marked = 0;
+    let mut delivered = 0;
+    let mut redelivered = 0;
     thread::scope(|scope| {
         let pushing = scope.spawn(|| Ok(pusher.run(push())?));
-        while first < plan.count
+        while delivered < plan.count
             && let Some(received) = program.within(plan.timeout, worker.receive())
             && let Some((task, ack)) = received?
         {
             if task.redelivered {
-                marked += 1
+                redelivered += 1
             } else {
-                first += 1
+                delivered += 1
             }
             ack.done();
         }
         joined(pushing)
     })?;
     anyhow::ensure!(
-        first == plan.count,
+        delivered == plan.count,
         "no task in time: --timeout waits longer"
     );
 
     let seconds = start.elapsed().as_secs_f64();
     program.run(worker.close())?;
-    Ok((seconds, marked))
+    Ok((seconds, redelivered))
 }
 
 fn push(pusher: &zmq::Socket, queue: &str, body: &[u8], count: u64) -> Result<()> {

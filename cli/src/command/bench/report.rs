@@ -171,13 +171,13 @@ impl Report {
 
     fn ratios(&self) -> Vec<Ratio> {
         let medians = |name: &str| {
-            let (rate, late) = self
+            let (rate, latency) = self
                 .throughput
                 .iter()
                 .zip(&self.latency)
-                .find(|it| it.0.path.to_string() == name)?;
-            let is_measured = !rate.runs.is_empty() && !late.runs.is_empty();
-            is_measured.then(|| (rate.speed().median, late.spread(|run| run.p50_us).median))
+                .find(|(throughput, _)| throughput.path.to_string() == name)?;
+            let is_measured = !rate.runs.is_empty() && !latency.runs.is_empty();
+            is_measured.then(|| (rate.speed().median, latency.spread(|run| run.p50_us).median))
         };
         let ratio = |[own, other]: [&'static str; 2]| {
             let (own_rate, own_p50) = medians(own)?;

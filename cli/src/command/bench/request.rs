@@ -47,7 +47,7 @@ impl Run {
 }
 
 /// The path of the requests.
-enum Way {
+enum Route {
     Mesh { service: String },
     Proxy { requester: String, worker: String },
 }
@@ -60,13 +60,15 @@ trait Requester {
     fn receive(&mut self, timeout: Duration) -> Result<u64>;
 }
 
-impl Requester for (&zmq::Socket, &Way) {
+impl Requester for (&zmq::Socket, &Route) {
     fn send(&mut self, number: u64, body: &[u8]) -> Result<()> {
-        send(self.0, self.1, &number.to_string(), body)
+        let (socket, route) = *self;
+        send(socket, route, &number.to_string(), body)
     }
 
     fn receive(&mut self, timeout: Duration) -> Result<u64> {
-        receive(self.0, timeout)
+        let (socket, _) = *self;
+        receive(socket, timeout)
     }
 }
 
@@ -172,7 +174,7 @@ fn through_mesh(plan: &Plan, from: SocketAddr, to: SocketAddr, service: String) 
     let working = thread::spawn(move || echo(&worker));
     let known = wait_for_worker(plan, &requester, &service);
     let known = known.with_context(|| format!("the worker at {to} is not known at {from}"));
-    let run = known.and_then(|()| ask(plan, &mut (&requester, &Way::Mesh { service })));
+    let run = known.and_then(|()| ask(plan, &mut (&requester, &Route::Mesh { service })));
     drop(requester);
     end(context, working);
     run
@@ -189,22 +191,22 @@ fn through_proxy(plan: &Plan) -> Result<Run> {
         endpoint.map_err(|_| anyhow::anyhow!("libzmq names no address"))
     };
 
-    let way = Way::Proxy {
+    let route = Route::Proxy {
         requester: listen(&front)?,
         worker: listen(&back)?,
     };
-    let Way::Proxy { requester, worker } = &way else {
+    let Route::Proxy { requester, worker } = &route else {
         bail!("it was just made");
     };
 
     let requester = socket(&context, requester)?;
     let worker = socket(&context, worker)?;
-    let passing = thread::spawn(move || zmq::proxy(&front, &back));
+    let proxying = thread::spawn(move || zmq::proxy(&front, &back));
     let working = thread::spawn(move || echo(&worker));
-    let run = ask(plan, &mut (&requester, &way));
+    let run = ask(plan, &mut (&requester, &route));
     drop(requester);
     end(context, working);
-    drop(passing.join());
+    drop(proxying.join());
     run
 }
 
@@ -234,21 +236,21 @@ fn echo(socket: &zmq::Socket) {
 }
 
 /// Sends one request with this id.
-fn send(socket: &zmq::Socket, way: &Way, name: &str, body: &[u8]) -> Result<()> {
-    match way {
-        Way::Mesh { service } => {
+fn send(socket: &zmq::Socket, route: &Route, name: &str, body: &[u8]) -> Result<()> {
+    match route {
+        Route::Mesh { service } => {
             let words = [b"$zmesh.request", name.as_bytes(), service.as_bytes(), body];
             socket.send_multipart(words, 0)?;
         }
-        Way::Proxy { .. } => socket.send_multipart([b"", name.as_bytes(), b"", body], 0)?,
+        Route::Proxy { .. } => socket.send_multipart([b"", name.as_bytes(), b"", body], 0)?,
     }
     Ok(())
 }
 
 /// Receives a reply, and returns the id of its request.
 fn receive(socket: &zmq::Socket, timeout: Duration) -> Result<u64> {
-    let patience = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
-    if socket.poll(zmq::POLLIN, patience)? == 0 {
+    let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
+    if socket.poll(zmq::POLLIN, timeout_ms)? == 0 {
         bail!(NO_ANSWER);
     }
     let frames = socket.recv_multipart(0)?;
@@ -308,8 +310,8 @@ fn wait_for_worker(plan: &Plan, socket: &zmq::Socket, service: &str) -> Result<(
     loop {
         socket.send_multipart(["$zmesh.request", "0", service, ""], 0)?;
         let left = deadline.saturating_duration_since(Instant::now());
-        let patience = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
-        if socket.poll(zmq::POLLIN, patience)? == 0 {
+        let timeout_ms = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
+        if socket.poll(zmq::POLLIN, timeout_ms)? == 0 {
             bail!(NO_ANSWER);
         }
         let frames = socket.recv_multipart(0)?;

@@ -37,7 +37,7 @@ pub(super) fn ask<T: DeserializeOwned>(
     query: &[(&str, &str)],
 ) -> Option<T> {
     match http::get(&node.to_string().parse().ok()?, path, query) {
-        Ok(Answer::Yes(body)) => serde_json::from_str(&body).ok(),
-        Ok(Answer::No(_)) | Err(_) => None,
+        Ok(Answer::Body(body)) => serde_json::from_str(&body).ok(),
+        Ok(Answer::Refused(_)) | Err(_) => None,
     }
 }

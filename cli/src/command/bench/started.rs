@@ -21,7 +21,7 @@ use crate::stderr;
 
 /// Timeout until the nodes have found each other.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How many nodes there are, and where the clients connect. The publishers use the first node.
 #[derive(Clone, Copy, Debug)]
@@ -249,18 +249,18 @@ fn sees_all(node: &Ready, nodes: usize) -> bool {
         return false;
     };
     let seen = match http::get(&address, "node", &[]) {
-        Ok(Answer::Yes(body)) => serde_json::from_str::<Node>(&body).ok(),
+        Ok(Answer::Body(body)) => serde_json::from_str::<Node>(&body).ok(),
         _ => None,
     };
     seen.is_some_and(|node| node.view_size as usize == nodes)
 }
 
-fn wait_until(deadline: Instant, mut holds: impl FnMut() -> bool) -> Result<()> {
-    while !holds() {
+fn wait_until(deadline: Instant, mut condition: impl FnMut() -> bool) -> Result<()> {
+    while !condition() {
         if Instant::now() > deadline {
             bail!("what is to be compared was not ready in {TIMEOUT:?}");
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -46,8 +46,10 @@ impl Systems {
     }
 
     pub(super) fn json(&self) -> Value {
-        let one = |it: &[String; 3]| json!({"path": it[0], "server": it[1], "client": it[2]});
-        self.0.iter().map(one).collect()
+        self.0
+            .iter()
+            .map(|[path, server, client]| json!({"path": path, "server": server, "client": client}))
+            .collect()
     }
 }
 

@@ -157,13 +157,13 @@ impl<'a> Flow<'a> {
         self.start.wait();
 
         let first = Instant::now();
-        let mut until_look = self.send_stride;
+        let mut until_report = self.send_stride;
         for sent in 1..=share_of(number) {
             let topic = topics.next().map_or("", String::as_str);
             socket.send(topic, &payload)?;
-            until_look -= 1;
-            if until_look == 0 {
-                until_look = self.send_stride;
+            until_report -= 1;
+            if until_report == 0 {
+                until_report = self.send_stride;
                 self.sent[number].store(sent, Release);
                 socket.flush()?;
                 if !self.wait_for_room(&socket) {
@@ -179,7 +179,7 @@ impl<'a> Flow<'a> {
 
     /// Waits while the window is full; false if a subscriber has given up.
     fn wait_for_room(&self, socket: &Publisher) -> bool {
-        while self.under_way() > self.window {
+        while self.in_flight() > self.window {
             if self.broken.load(Acquire) {
                 return false;
             }
@@ -195,7 +195,7 @@ impl<'a> Flow<'a> {
         }
     }
 
-    fn under_way(&self) -> u64 {
+    fn in_flight(&self) -> u64 {
         let sent: u64 = self.sent.iter().map(|sent| sent.load(Acquire)).sum();
         sent.saturating_sub(self.delivered())
     }
@@ -210,7 +210,7 @@ impl<'a> Flow<'a> {
     fn subscribe(&self, number: usize, socket: &mut Subscriber) -> Result<(u64, Instant)> {
         let expected = self.plan.expected(self.count, number);
         let mut received = 0;
-        let mut until_look = self.receive_stride;
+        let mut until_report = self.receive_stride;
         self.start.wait();
 
         let mut last = Instant::now();
@@ -234,9 +234,9 @@ impl<'a> Flow<'a> {
             }
 
             silent_since = None;
-            until_look -= 1;
-            if until_look == 0 || received == expected {
-                until_look = self.receive_stride;
+            until_report -= 1;
+            if until_report == 0 || received == expected {
+                until_report = self.receive_stride;
                 last = Instant::now();
                 self.received[number].store(received, Release);
             }

@@ -140,9 +140,9 @@ pub(super) fn nagios(checked: &Checked) -> String {
     let unmuted = checked.findings.partition_point(|it| !it.muted);
     let (findings, muted) = checked.findings.split_at(unmuted);
     let mut summary = match &checked.mesh {
-        Some(mesh) if findings.is_empty() => well(mesh),
+        Some(mesh) if findings.is_empty() => healthy_summary(mesh),
         Some(mesh) if checked.level == Level::Minor => {
-            format!("{}; minor: {}", well(mesh), line(findings))
+            format!("{}; minor: {}", healthy_summary(mesh), line(findings))
         }
         Some(_) => line(findings),
         // Such an error names its own remedy.
@@ -166,7 +166,7 @@ pub(super) fn nagios(checked: &Checked) -> String {
     }
 }
 
-fn well(mesh: &Mesh) -> String {
+fn healthy_summary(mesh: &Mesh) -> String {
     let number = living(mesh);
     let nodes = if number == 1 { "node" } else { "nodes" };
     format!("{number} {nodes} of cluster {} in one view", mesh.cluster)
@@ -275,8 +275,8 @@ pub(super) fn catalogue(is_json: bool) -> Result<String> {
         return Ok(serde_json::to_string(&json!({ "findings": entries }))?);
     }
     let mut table = Table::new(&["FINDING", "LEVEL", "ALERT", "MEANING"].map(|it| (it, Left)));
-    for it in KINDS {
-        table.row([it.name, it.level.name(), it.alert.name, it.title].map(String::from));
+    for kind in KINDS {
+        table.row([kind.name, kind.level.name(), kind.alert.name, kind.title].map(String::from));
     }
     Ok(table.to_string())
 }

@@ -116,7 +116,7 @@ impl Child {
         }
         command.arg("--stop-with-stdin");
         command.args(flags.of_node(&name, ports_from(port), seed.as_slice()));
-        apart_from_terminal(&mut command);
+        detach_from_terminal(&mut command);
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -209,13 +209,13 @@ pub(crate) fn node_command() -> Result<Command> {
 
 /// Keeps a Ctrl-C in the terminal from reaching the nodes: this program stops them itself.
 #[cfg(unix)]
-fn apart_from_terminal(command: &mut Command) {
+fn detach_from_terminal(command: &mut Command) {
     std::os::unix::process::CommandExt::process_group(command, 0);
 }
 
 /// Keeps a Ctrl-C in the console from reaching the nodes: this program stops them itself.
 #[cfg(windows)]
-fn apart_from_terminal(command: &mut Command) {
+fn detach_from_terminal(command: &mut Command) {
     const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
     std::os::windows::process::CommandExt::creation_flags(command, CREATE_NEW_PROCESS_GROUP);
 }

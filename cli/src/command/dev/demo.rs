@@ -112,19 +112,23 @@ fn last_text(frames: &Frames) -> String {
 
 /// Sends each order to the service and to the queue. Some tasks are delayed, so that they wait.
 fn trade(mesh: &Client, stop: &Receiver<()>) {
-    let pause = |_: &usize| stop.recv_timeout(WORK_PAUSE) == Err(RecvTimeoutError::Timeout);
-    for number in (0usize..).take_while(pause) {
+    for number in 0usize.. {
+        if stop.recv_timeout(WORK_PAUSE) != Err(RecvTimeoutError::Timeout) {
+            break;
+        }
+
         let symbol = if number == 1 {
             HALTED
         } else {
-            STOCKS[number % STOCKS.len()].0
+            let (symbol, _) = STOCKS[number % STOCKS.len()];
+            symbol
         };
         let order = format!(r#"{{"order":{number},"buy":"{symbol}"}}"#);
         let delay = Duration::from_secs(if number % 10 == 9 { 10 } else { 0 });
         let options = PushOptions::default().after(delay);
-        let asker = mesh.clone();
+        let requester = mesh.clone();
         let request = order.clone();
-        client::runtime().spawn(async move { asker.call(SERVICE, request).await });
+        client::runtime().spawn(async move { requester.call(SERVICE, request).await });
         // While its node is down, orders are lost.
         let _ = client::wait(mesh.push_with(QUEUE, order, &options));
     }
@@ -134,7 +138,7 @@ fn trade(mesh: &Client, stop: &Receiver<()>) {
 fn publish(clients: &[Client]) {
     let mut prices = STOCKS.map(|(_, price)| price);
     for number in (0..STOCKS.len()).cycle() {
-        let symbol = STOCKS[number].0;
+        let (symbol, _) = STOCKS[number];
         let change = prices[number].clamp(1000, 1_000_000) / 500;
         prices[number] = (prices[number] + rand::rng().random_range(-change..=change)).max(100);
         let topic = format!("STOCK.{symbol}");

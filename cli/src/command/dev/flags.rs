@@ -117,12 +117,14 @@ impl Flags {
     /// The flags of one node. `ports` are those for clients, gossip and links.
     pub(super) fn of_node(&self, name: &str, ports: [u16; 3], seeds: &[&str]) -> Vec<String> {
         let mut flags = vec!["--name".into(), name.into()];
-        flags.extend(["--port".into(), ports[0].to_string()]);
-        let in_file = [self.file.gossip_port, self.file.link_port];
-        for (at, flag) in [(1, "--gossip-port"), (2, "--link-port")] {
-            if ports[at] != ports_from(ports[0])[at] || in_file[at - 1].is_some() {
-                flags.extend([flag.into(), ports[at].to_string()]);
-            }
+        let [client, gossip, link] = ports;
+        let [_, default_gossip, default_link] = ports_from(client);
+        flags.extend(["--port".into(), client.to_string()]);
+        if gossip != default_gossip || self.file.gossip_port.is_some() {
+            flags.extend(["--gossip-port".into(), gossip.to_string()]);
+        }
+        if link != default_link || self.file.link_port.is_some() {
+            flags.extend(["--link-port".into(), link.to_string()]);
         }
 
         // An empty list also replaces the file's seeds.
@@ -161,7 +163,10 @@ impl Flags {
     /// The command that starts a node again, without this program as its parent, quoted for the
     /// shell. It works with and without this program's variables.
     pub(super) fn command_line(&self, node: &Ready, all: &[Ready]) -> String {
-        let port = |address: &String| address.rsplit_once(':')?.1.parse().ok();
+        let port = |address: &String| {
+            let (_, port) = address.rsplit_once(':')?;
+            port.parse().ok()
+        };
         let ports = [&node.client, &node.gossip, &node.link].map(|it| port(it).unwrap_or(0));
         // All others are seeds, because any of them may be down by then.
         let seeds: Vec<&str> = all
@@ -228,7 +233,10 @@ fn inherited_settings() -> Vec<String> {
     let mut flags = Vec::new();
     for setting in SETTINGS.iter().filter(|it| it.name != "drain-timeout") {
         let name = setting.variable();
-        let Some(value) = variable(&name).filter(|_| withheld().all(|it| it != name)) else {
+        if withheld().any(|it| it == name) {
+            continue;
+        }
+        let Some(value) = variable(&name) else {
             continue;
         };
         let value = value.to_string_lossy();

@@ -8,8 +8,8 @@ use zmesh_node::report::current::Member;
 use super::survey::Survey;
 use super::{Diagnosis, Finding};
 
-/// Seconds between two clocks that are reported. HTTP dates have whole seconds.
-const APART: i64 = 3;
+/// The smallest difference between two clocks that is reported. HTTP dates have whole seconds.
+const MIN_SKEW_SECONDS: i64 = 3;
 
 pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     diagnosis.notes.extend(wrong_mesh(survey));
@@ -40,9 +40,9 @@ fn on_standby(survey: &Survey) -> Vec<Finding> {
         )),
     }
     let explained = single.into_iter().filter_map(standby::explain);
-    for it in explained.filter(|it| it.kind.is_none()) {
+    for explanation in explained.filter(|it| it.kind.is_none()) {
         let remedy = "if it should own data, start it with a higher --weight";
-        notes.push(Finding::new(it.text, remedy));
+        notes.push(Finding::new(explanation.text, remedy));
     }
     notes
 }
@@ -112,17 +112,19 @@ fn clocks(survey: &Survey) -> Option<Finding> {
     let (first, most) = known.iter().max_by_key(|(_, ahead)| ahead)?;
     // The clock that is further from the median is wrong. This machine's breaks a tie.
     let mut all: Vec<_> = known.iter().map(|(_, ahead)| *ahead).collect();
-    all.extend(known.len().is_multiple_of(2).then_some(0));
+    if known.len().is_multiple_of(2) {
+        all.push(0);
+    }
     all.sort_unstable();
 
     let median = all[all.len() / 2];
-    let apart = most - least;
-    (apart >= APART).then(|| {
+    let skew = most - least;
+    (skew >= MIN_SKEW_SECONDS).then(|| {
         Finding::new(
             if median - least > most - median {
-                format!("the clock of {last} is {apart} s behind that of {first}")
+                format!("the clock of {last} is {skew} s behind that of {first}")
             } else {
-                format!("the clock of {first} is {apart} s ahead of that of {last}")
+                format!("the clock of {first} is {skew} s ahead of that of {last}")
             },
             "the mesh works, but the times of events and traces cannot be compared: use NTP",
         )
@@ -163,7 +165,10 @@ fn samples<'a>(page: &'a str, name: &'a str) -> impl Iterator<Item = (&'a str, f
     page.lines().filter_map(move |line| {
         let rest = line.strip_prefix(name)?;
         let (labels, value) = rest.rsplit_once(' ')?;
-        (labels.is_empty() || labels.starts_with('{')).then_some(())?;
+        let is_other_metric = !labels.is_empty() && !labels.starts_with('{');
+        if is_other_metric {
+            return None;
+        }
         Some((labels, value.parse().ok()?))
     })
 }

@@ -14,7 +14,7 @@ use crate::output::printable;
 use crate::{access, date, http, stderr};
 
 /// Maximum number of concurrent queries.
-const AT_A_TIME: usize = 16;
+const MAX_CONCURRENT: usize = 16;
 /// With more nodes than this, a message says that the examination takes a while.
 const MANY: usize = 20;
 
@@ -82,8 +82,10 @@ impl Survey {
     /// Queries the node, the other members through it, and the other members directly.
     pub(super) fn take(node: &Address, others: &[Address]) -> Result<Self> {
         let body = match http::get(node, "mesh", &[])? {
-            Answer::Yes(body) => body,
-            Answer::No(reason) => bail!("{node} has no answer: {}: try again", printable(&reason)),
+            Answer::Body(body) => body,
+            Answer::Refused(reason) => {
+                bail!("{node} has no answer: {}: try again", printable(&reason))
+            }
         };
         let mut mesh: Mesh = http::read(node, &body)?;
         add_unlisted_endpoints(node, &mut mesh);
@@ -93,19 +95,20 @@ impl Survey {
             stderr::print(&format!("asking {} members", nodes.len()));
         }
 
-        let members = each(&nodes, |(name, advertised)| {
+        let members = map_concurrently(&nodes, |(name, advertised)| {
             let seen = seen(name, advertised);
             ((name.clone(), reach(node, advertised, &seen)), seen)
         });
         let (mut reaches, seen): (Vec<_>, _) = members.into_iter().unzip();
-        let is_forbidden =
-            |it: &mut (_, Result<Reach>)| it.1.as_ref().is_err_and(|it| it.is::<Forbidden>());
+        let is_forbidden = |(_, reach): &mut (_, Result<Reach>)| {
+            reach.as_ref().is_err_and(|it| it.is::<Forbidden>())
+        };
         let forbidden = reaches.extract_if(.., is_forbidden).last();
-        let read_only = forbidden.and_then(|it| Some(it.1.err()?.to_string()));
+        let read_only = forbidden.and_then(|(_, reach)| Some(reach.err()?.to_string()));
         let describe =
             |(name, reach): (_, Result<_>)| (name, reach.map_err(|it| format!("{it:#}")));
         let reaches = reaches.into_iter().map(describe).collect();
-        let other_nodes = each(others, |address| {
+        let other_nodes = map_concurrently(others, |address| {
             (address.clone(), other_node(node, address))
         });
         Ok(Self {
@@ -132,7 +135,7 @@ fn add_unlisted_endpoints(node: &Address, mesh: &mut Mesh) {
     let overviews = mesh.nodes.iter_mut().filter_map(|it| it.overview.as_mut());
     for overview in overviews.filter(|it| it.unlisted_endpoints > 0) {
         let query = [("node", overview.node.name.as_str())];
-        if let Ok(Answer::Yes(body)) = http::get(node, "endpoints", &query)
+        if let Ok(Answer::Body(body)) = http::get(node, "endpoints", &query)
             && let Ok(Endpoints { endpoints }) = http::read(node, &body)
         {
             overview.endpoints = endpoints;
@@ -162,20 +165,20 @@ fn of_member(mesh: &Mesh, node: &zmesh_node::report::current::MeshNode) -> (Stri
 fn reach(node: &Address, advertised: &Node, seen: &Seen) -> Result<Reach> {
     let through = read_reach(node, &[("node", &seen.name)]);
     through.or_else(|error| {
-        let client = advertised
-            .client
-            .parse()
-            .ok()
-            .filter(|_| seen.metrics.is_some());
-        let direct = client.and_then(|client| read_reach(&client, &[]).ok());
-        direct.ok_or(error)
+        if seen.metrics.is_some()
+            && let Ok(client) = advertised.client.parse()
+            && let Ok(reach) = read_reach(&client, &[])
+        {
+            return Ok(reach);
+        }
+        Err(error)
     })
 }
 
 fn read_reach(node: &Address, query: &[(&str, &str)]) -> Result<Reach> {
     match http::post(node, "reach", query)? {
-        Answer::Yes(body) => http::read(node, &body),
-        Answer::No(reason) => bail!(reason),
+        Answer::Body(body) => http::read(node, &body),
+        Answer::Refused(reason) => bail!(reason),
     }
 }
 
@@ -185,11 +188,13 @@ fn seen(name: &str, advertised: &Node) -> Seen {
         unreached: unreached(advertised),
         ..Seen::default()
     };
-    let client = advertised.client.parse::<Address>().ok();
-    let client = client.filter(|_| seen.unreached.iter().all(|it| it.port != "client"));
-    if let Some((page, date)) = client.and_then(|client| http::page(&client, "/metrics").ok()) {
-        let theirs = date.as_deref().and_then(date::of_http);
-        seen.ahead = theirs.map(|theirs| theirs - (date::now_ms() / 1000) as i64);
+    let is_reachable = seen.unreached.iter().all(|it| it.port != "client");
+    if is_reachable
+        && let Ok(client) = advertised.client.parse::<Address>()
+        && let Ok((page, date)) = http::page(&client, "/metrics")
+    {
+        let remote = date.as_deref().and_then(date::of_http);
+        seen.ahead = remote.map(|remote| remote - (date::now_ms() / 1000) as i64);
         seen.metrics = Some(page);
     }
     seen
@@ -216,12 +221,12 @@ fn unreached(advertised: &Node) -> Vec<Advertised> {
 
 fn other_node(asked: &Address, address: &Address) -> Result<OtherNode, Failure> {
     let node: Node = match http::get(address, "node", &[])? {
-        Answer::Yes(body) => http::read(address, &body)?,
-        Answer::No(reason) => return Err(Failure::NoAnswer(reason)),
+        Answer::Body(body) => http::read(address, &body)?,
+        Answer::Refused(reason) => return Err(Failure::NoAnswer(reason)),
     };
     let own = epoch(address, &[]);
-    let epochs = own.zip(epoch(asked, &[("node", &node.name)]));
-    let differs = epochs.is_some_and(|(own, member)| own != member);
+    let member = epoch(asked, &[("node", &node.name)]);
+    let differs = own.is_some() && member.is_some() && own != member;
     Ok(OtherNode {
         // A restart between the two questions also changes the epoch.
         has_namesake: differs && epoch(address, &[]) == own,
@@ -232,7 +237,7 @@ fn other_node(asked: &Address, address: &Address) -> Result<OtherNode, Failure> 
 
 /// The boot time of the process that answers. A clone has the same name and addresses.
 fn epoch(node: &Address, query: &[(&str, &str)]) -> Option<u64> {
-    let Answer::Yes(body) = http::get(node, "members", query).ok()? else {
+    let Answer::Body(body) = http::get(node, "members", query).ok()? else {
         return None;
     };
     let Members { members, .. } = http::read(node, &body).ok()?;
@@ -240,11 +245,11 @@ fn epoch(node: &Address, query: &[(&str, &str)]) -> Option<u64> {
 }
 
 /// Calls `ask` for each item, some of them concurrently. The results keep the order of the items.
-fn each<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R> {
+fn map_concurrently<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let left: Mutex<VecDeque<(usize, &T)>> = Mutex::new(items.iter().enumerate().collect());
     let done = Mutex::new(Vec::with_capacity(items.len()));
     thread::scope(|scope| {
-        for _ in 0..items.len().min(AT_A_TIME) {
+        for _ in 0..items.len().min(MAX_CONCURRENT) {
             scope.spawn(|| {
                 loop {
                     let next = left
@@ -272,7 +277,7 @@ mod tests {
     #[test]
     fn concurrent_results_keep_the_order_of_their_items() {
         let items: Vec<usize> = (0..100).collect();
-        assert_eq!(each(&items, |it| it * 2)[..3], [0, 2, 4]);
-        assert!(each(&[] as &[usize], |it| *it).is_empty());
+        assert_eq!(map_concurrently(&items, |it| it * 2)[..3], [0, 2, 4]);
+        assert!(map_concurrently(&[] as &[usize], |it| *it).is_empty());
     }
 }

@@ -19,7 +19,7 @@ struct Target {
 
 /// The members that tried an address.
 #[derive(Debug, Default)]
-struct Tried {
+struct Attempts {
     reached: BTreeSet<String>,
     /// The errors, by member.
     failed: BTreeMap<String, String>,
@@ -41,7 +41,9 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     let tried = tried(survey);
     for (target, attempts) in &tried {
         if !attempts.failed.is_empty() {
-            diagnosis.problems.push(between(target, attempts, &tried));
+            diagnosis
+                .problems
+                .push(unreachable_address(target, attempts, &tried));
         }
     }
 
@@ -53,8 +55,8 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     }
 }
 
-fn tried(survey: &Survey) -> BTreeMap<Target, Tried> {
-    let mut all: BTreeMap<Target, Tried> = BTreeMap::new();
+fn tried(survey: &Survey) -> BTreeMap<Target, Attempts> {
+    let mut all: BTreeMap<Target, Attempts> = BTreeMap::new();
     for (_, reach) in &survey.reaches {
         let Ok(reach) = reach else { continue };
         for attempt in &reach.attempts {
@@ -78,7 +80,11 @@ fn tried(survey: &Survey) -> BTreeMap<Target, Tried> {
 }
 
 /// The finding for an address that some members cannot reach.
-fn between(target: &Target, attempts: &Tried, all: &BTreeMap<Target, Tried>) -> Finding {
+fn unreachable_address(
+    target: &Target,
+    attempts: &Attempts,
+    all: &BTreeMap<Target, Attempts>,
+) -> Finding {
     let failed: Vec<&str> = attempts.failed.keys().map(String::as_str).collect();
     let errors: BTreeSet<&str> = attempts.failed.values().map(String::as_str).collect();
     let errors: Vec<&str> = errors.into_iter().collect();
@@ -90,14 +96,17 @@ fn between(target: &Target, attempts: &Tried, all: &BTreeMap<Target, Tried>) -> 
         failed.join(", "),
         errors.join("; ")
     );
-    let no_port = all
+    let is_peer_unreachable = all
         .iter()
         .filter(|(other, _)| other.peer == target.peer)
         .all(|(_, attempts)| attempts.reached.is_empty());
-    Finding::new(text, remedy(target, attempts, &errors.join(" "), no_port))
+    Finding::new(
+        text,
+        remedy(target, attempts, &errors.join(" "), is_peer_unreachable),
+    )
 }
 
-fn remedy(target: &Target, attempts: &Tried, errors: &str, no_port: bool) -> String {
+fn remedy(target: &Target, attempts: &Attempts, errors: &str, is_peer_unreachable: bool) -> String {
     let peer = &target.peer;
     let port = &target.port;
     let reached = !attempts.reached.is_empty();
@@ -116,7 +125,7 @@ fn remedy(target: &Target, attempts: &Tried, errors: &str, no_port: bool) -> Str
             reached.join(", ")
         );
     }
-    if no_port {
+    if is_peer_unreachable {
         return format!(
             "no member can reach any port of {peer}: check whether it runs. Its --advertise must \
              be an address that the others can reach, and --bind must accept connections from them"
@@ -145,7 +154,7 @@ fn flag(port: &str) -> &'static str {
 }
 
 /// Addresses that this machine cannot reach. If other members can reach them, that may be intended.
-fn from_here(survey: &Survey, tried: &BTreeMap<Target, Tried>, diagnosis: &mut Diagnosis) {
+fn from_here(survey: &Survey, tried: &BTreeMap<Target, Attempts>, diagnosis: &mut Diagnosis) {
     let mut only_here: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for seen in &survey.seen {
         for advertised in &seen.unreached {
@@ -158,7 +167,9 @@ fn from_here(survey: &Survey, tried: &BTreeMap<Target, Tried>, diagnosis: &mut D
                     .entry(&seen.name)
                     .or_default()
                     .push(format!("{} {}", advertised.port, advertised.address)),
-                None => diagnosis.problems.push(alone(&seen.name, advertised)),
+                None => diagnosis
+                    .problems
+                    .push(untested_address(&seen.name, advertised)),
             }
         }
     }
@@ -171,7 +182,7 @@ fn from_here(survey: &Survey, tried: &BTreeMap<Target, Tried>, diagnosis: &mut D
 }
 
 /// The finding for an address that only this machine has tried.
-fn alone(name: &str, advertised: &Advertised) -> Finding {
+fn untested_address(name: &str, advertised: &Advertised) -> Finding {
     Finding::new(
         format!(
             "this machine cannot reach the {} address {} of {name}",
@@ -234,7 +245,7 @@ fn of_other_node(
         other
             .unreached
             .iter()
-            .map(|advertised| alone(&node.name, advertised)),
+            .map(|advertised| untested_address(&node.name, advertised)),
     );
     found
 }

@@ -20,10 +20,10 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the members are queried.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Events that wait to be printed. Further ones wait at their nodes.
-const WAITING: usize = 100;
+const MAX_PENDING_EVENTS: usize = 100;
 /// Maximum number of members to follow. Their addresses are kept, so that another member can be
 /// queried if the first node does not answer.
-const REMEMBERED: usize = 1000;
+const MAX_MEMBERS: usize = 1000;
 
 /// The events of all nodes that are followed.
 pub(super) struct Following(Receiver<Message>);
@@ -32,21 +32,21 @@ impl Following {
     /// Connects to the node and, with `mesh`, to all other members as they join.
     pub(super) fn start(node: &Address, topics: &[String], mesh: bool) -> Result<Self> {
         let reached = node.reach(NODE_TIMEOUT)?;
-        let (sender, events) = channel(WAITING);
-        let mut scout = MemberPoller {
+        let (sender, events) = channel(MAX_PENDING_EVENTS);
+        let mut poller = MemberPoller {
             topics: topics.to_vec(),
             sender,
             first: node.clone(),
             first_at: reached,
             mesh,
             known: BTreeMap::new(),
-            missed: false,
+            has_failed: false,
         };
-        scout.subscribe(node.to_string())?;
+        poller.subscribe(node.to_string())?;
         thread::Builder::new()
             .name("members".into())
             .spawn(move || {
-                while scout.poll() {
+                while poller.poll() {
                     thread::sleep(POLL_INTERVAL);
                 }
             })
@@ -71,16 +71,16 @@ struct MemberPoller {
     /// Client addresses of members, and the tasks that follow them.
     known: BTreeMap<String, Option<JoinHandle<()>>>,
     /// Whether the last query failed.
-    missed: bool,
+    has_failed: bool,
 }
 
 impl MemberPoller {
     /// Queries the members once. Returns false if the receiver has gone.
     fn poll(&mut self) -> bool {
         let members = self.members();
-        if members.is_none() != self.missed {
-            self.missed = !self.missed;
-            if self.missed {
+        if members.is_none() != self.has_failed {
+            self.has_failed = !self.has_failed;
+            if self.has_failed {
                 stderr::print(&format!(
                     "no node answers at {}: waiting for it",
                     self.first
@@ -115,10 +115,12 @@ impl MemberPoller {
         if let Some(members) = members_of(&self.first) {
             return Some((members, true));
         }
+        if !self.mesh {
+            return None;
+        }
         let other = self
             .known
             .keys()
-            .filter(|_| self.mesh)
             .find_map(|client| members_of(&client.parse().ok()?));
         other.map(|members| (members, false))
     }
@@ -148,7 +150,7 @@ impl MemberPoller {
             .members
             .iter()
             .filter(|it| ["alive", "suspect"].contains(&it.state.as_str()));
-        for member in living.take(REMEMBERED) {
+        for member in living.take(MAX_MEMBERS) {
             if self.known.contains_key(&member.client) {
                 continue;
             }
@@ -156,12 +158,11 @@ impl MemberPoller {
             let reached = address.and_then(|address| address.reach(Duration::ZERO).ok());
             let Some(reached) = reached else { continue };
             // The first node is already followed, and may have another address here.
-            let is_new = reached != self.first_at && !(member.me && by_first);
-            if let Ok(task) = is_new
-                .then(|| self.subscribe(reached.to_string()))
-                .transpose()
-            {
-                self.known.insert(member.client.clone(), task);
+            let is_first = reached == self.first_at || (member.me && by_first);
+            if is_first {
+                self.known.insert(member.client.clone(), None);
+            } else if let Ok(task) = self.subscribe(reached.to_string()) {
+                self.known.insert(member.client.clone(), Some(task));
             }
         }
     }
@@ -169,7 +170,7 @@ impl MemberPoller {
 
 fn members_of(node: &Address) -> Option<Members> {
     match http::get(node, "members", &[]) {
-        Ok(Answer::Yes(body)) => serde_json::from_str(&body).ok(),
+        Ok(Answer::Body(body)) => serde_json::from_str(&body).ok(),
         _ => None,
     }
 }

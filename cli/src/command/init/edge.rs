@@ -8,7 +8,7 @@ use zmesh_node::keys::{KeyPair, PublicKey};
 use zmesh_node::settings::{Uplink, is_plain_name};
 
 use super::{INSTALLER, InitArgs, addresses, quoted, write_installer};
-use crate::command::key::write;
+use crate::command::key::{Visibility, write};
 use crate::settings::security::KeyFiles;
 use crate::text;
 
@@ -58,9 +58,13 @@ pub(super) fn check(route: &RouteArgs) -> Result<()> {
 
 pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKey) -> Result<()> {
     let pair = KeyPair::generate();
-    write(&out.join(format!("{name}.key")), &pair.public_file(), false)?;
-    write(&out.join(SECRET), &pair.secret_file(), true)?;
-    write(&out.join(HUB_KEY), &hub.file(), false)?;
+    write(
+        &out.join(format!("{name}.key")),
+        &pair.public_file(),
+        Visibility::Public,
+    )?;
+    write(&out.join(SECRET), &pair.secret_file(), Visibility::Secret)?;
+    write(&out.join(HUB_KEY), &hub.file(), Visibility::Public)?;
 
     let mut settings = settings(args, name);
     let mut installed = vec![SECRET, HUB_KEY];
@@ -74,17 +78,18 @@ pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKe
         ("uplink-ca", &args.route.uplink_ca, CA),
     ] {
         if let Some(source) = source {
-            write(
-                &out.join(copy),
-                &text::read(source)?,
-                copy == PROXY_PASSWORD,
-            )?;
+            let visibility = if copy == PROXY_PASSWORD {
+                Visibility::Secret
+            } else {
+                Visibility::Public
+            };
+            write(&out.join(copy), &text::read(source)?, visibility)?;
             settings += &format!("{setting} = \"{copy}\"\n");
             installed.push(copy);
         }
     }
 
-    write(&out.join(SETTINGS), &settings, false)?;
+    write(&out.join(SETTINGS), &settings, Visibility::Public)?;
     write_installer(out, &installed)
 }
 

@@ -57,12 +57,12 @@ impl<'a> Acked<'a> {
             .client
             .publish_with(&self.args.topic, payload, &options);
         let line = match client::wait(publishing) {
-            Ok(receivers) => match self.args.json {
-                true => serde_json::json!({ "id": id, "receivers": receivers }).to_string(),
-                false if receivers == 0 => format!("{id}: acked; the topic has no subscribers"),
-                false if receivers == 1 => format!("{id}: acked; sent to 1 node or group"),
-                false => format!("{id}: acked; sent to {receivers} nodes or groups"),
-            },
+            Ok(receivers) if self.args.json => {
+                serde_json::json!({ "id": id, "receivers": receivers }).to_string()
+            }
+            Ok(0) => format!("{id}: acked; the topic has no subscribers"),
+            Ok(1) => format!("{id}: acked; sent to 1 node or group"),
+            Ok(receivers) => format!("{id}: acked; sent to {receivers} nodes or groups"),
             Err(error) if client::is_answer(&error) => {
                 self.failed = true;
                 let code = error.code();

@@ -58,7 +58,9 @@ impl<'a> BlankLines<'a> {
             )),
             _ => None,
         };
-        if let Some(warning) = warning.filter(|_| !self.has_warned) {
+        if let Some(warning) = warning
+            && !self.has_warned
+        {
             self.has_warned = true;
             stderr::print(&format!("warning: {warning}"));
         }

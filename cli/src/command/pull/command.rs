@@ -19,7 +19,7 @@ use crate::{client, stderr, worker};
 const REJECT: i32 = 65;
 
 /// How soon a worker notices its timeout or a time limit.
-const CHECK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How a command has ended by itself.
 struct Ended {
@@ -35,7 +35,7 @@ pub(super) fn run(args: &PullArgs, command: &str, worker: &Worker) -> Result<Out
         let mut idle_since = Instant::now();
         while args.count != Some(received) {
             let is_idle = ended.load(Ordering::Relaxed) == received;
-            if let Some(job) = client::within(Some(CHECK_EVERY), worker.receive()) {
+            if let Some(job) = client::within(Some(POLL_INTERVAL), worker.receive()) {
                 received += 1;
                 if args.count == Some(received) {
                     // Without this, the outcome would bring the next task.
@@ -74,7 +74,7 @@ fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option
     let (errors, pipe) = LastLine::start().context("cannot open a pipe: lower --concurrency")?;
     let running = Running::start(command, input, |it| it.envs(variables).stderr(pipe))?;
     loop {
-        if let Some(output) = running.wait(CHECK_EVERY)? {
+        if let Some(output) = running.wait(POLL_INTERVAL)? {
             let status = output.status;
             let last_line = errors.finish();
             return Ok(Some(Ended { status, last_line }));

@@ -10,7 +10,7 @@ const KEPT_BYTES: usize = 800;
 
 /// How long the rest of the output may take after the command has ended. A program that the command
 /// has started in the background can keep the pipe open for ever.
-const PATIENCE: Duration = Duration::from_millis(500);
+const FINISH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The end of a command's stderr.
 pub(super) struct LastLine {
@@ -27,7 +27,7 @@ impl LastLine {
         let (open, end) = mpsc::channel();
         let shared = Arc::clone(&tail);
         std::thread::Builder::new().spawn(move || {
-            pass_on(reader, &shared);
+            forward(reader, &shared);
             drop(open);
         })?;
         Ok((Self { tail, end }, writer))
@@ -35,12 +35,12 @@ impl LastLine {
 
     /// Waits for the rest of the output, and returns its last line that is not blank.
     pub(super) fn finish(self) -> Option<String> {
-        let _ = self.end.recv_timeout(PATIENCE);
+        let _ = self.end.recv_timeout(FINISH_TIMEOUT);
         last_line(&self.tail.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-fn pass_on(mut reader: PipeReader, tail: &Mutex<Vec<u8>>) {
+fn forward(mut reader: PipeReader, tail: &Mutex<Vec<u8>>) {
     let mut buffer = [0; 8192];
     loop {
         let bytes = match reader.read(&mut buffer) {

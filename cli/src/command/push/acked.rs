@@ -22,7 +22,7 @@ const WINDOW_BYTES: usize = 2 << 20;
 /// The time without an ack after which the command gives up. Nodes remember ids for twice as long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-const PASSING: [ErrorKind; 3] = [ErrorKind::Busy, ErrorKind::Timeout, ErrorKind::WrongKey];
+const TRANSIENT_ERRORS: [ErrorKind; 3] = [ErrorKind::Busy, ErrorKind::Timeout, ErrorKind::WrongKey];
 
 /// A node names the cause only after 30 s.
 const NO_ANSWER: &str = "the queue may be full, the node may be alone with min-copies = 2, or it \
@@ -31,8 +31,10 @@ const NO_ANSWER: &str = "the queue may be full, the node may be alone with min-c
 /// The pause before tasks are sent again.
 const RESEND_PAUSE: Duration = Duration::from_millis(500);
 
-/// The number and the body of a task.
-type Task = (u64, Vec<Vec<u8>>);
+struct Task {
+    number: u64,
+    body: Vec<Vec<u8>>,
+}
 
 /// The outcome of a push, with the id of its task.
 type Pushed = zmesh_client::Result<Option<String>>;
@@ -87,9 +89,11 @@ impl<'a> Pusher<'a> {
     pub(super) fn add(&mut self, body: Vec<Vec<u8>>) {
         self.sent += 1;
         self.bytes += body.iter().map(Vec::len).sum::<usize>();
-        self.window.push((self.sent, body));
-        self.ids
-            .extend(self.args.track.then_some((self.sent, None)));
+        let number = self.sent;
+        self.window.push(Task { number, body });
+        if self.args.track {
+            self.ids.insert(number, None);
+        }
     }
 
     /// Sends the tasks, and waits until all are committed or refused.
@@ -124,7 +128,7 @@ impl<'a> Pusher<'a> {
             let mut unacked: FuturesUnordered<_> = self.window.drain(..).map(send).collect();
             while let Some((task, pushed)) = client::wait(unacked.next()) {
                 match pushed {
-                    Err(error) if PASSING.contains(&error.kind()) => {
+                    Err(error) if TRANSIENT_ERRORS.contains(&error.kind()) => {
                         if error.id().is_some() || error.kind() == ErrorKind::WrongKey {
                             reason = printable(error.text());
                         }
@@ -144,15 +148,18 @@ impl<'a> Pusher<'a> {
                     Ok(None) if self.args.track => stderr::print(&format!(
                         "task {} is committed without an id: it moves from an edge to its hub, or \
                          the queue's owner needs an upgrade",
-                        task.0
+                        task.number
                     )),
-                    Ok(id) => self.ids.extend(id.map(|it| (task.0, Some(it)))),
+                    Ok(None) => {}
+                    Ok(Some(id)) => {
+                        self.ids.insert(task.number, Some(id));
+                    }
                 }
                 progress_at = Instant::now();
             }
 
             if !self.window.is_empty() {
-                self.window.sort_by_key(|it| it.0);
+                self.window.sort_by_key(|task| task.number);
                 let left = timeout.saturating_sub(progress_at.elapsed());
                 std::thread::sleep(RESEND_PAUSE.min(left / 2));
             }
@@ -165,7 +172,7 @@ impl<'a> Pusher<'a> {
 
 fn id(args: &PushArgs, task: &Task) -> String {
     let given = args.id.as_ref().or(args.idempotency_key.as_ref());
-    given.cloned().unwrap_or(task.0.to_string())
+    given.cloned().unwrap_or(task.number.to_string())
 }
 
 async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, Pushed) {
@@ -177,7 +184,7 @@ async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, Pushed) {
         options = options.after(delay);
     }
     let queue = &args.queue;
-    let body = &task.1;
+    let body = &task.body;
     let pushed = if args.track {
         client.push_tracked(queue, body, &options).await
     } else {

@@ -36,10 +36,9 @@ impl CursorFile {
         }
 
         let text = crate::text::decode("", &content).ok();
-        let cursor = text
-            .as_deref()
-            .map(str::trim_ascii)
-            .filter(|it| content.len() <= MAX_BYTES && it.bytes().all(|it| it.is_ascii_hexdigit()));
+        let cursor = text.as_deref().map(str::trim_ascii).filter(|text| {
+            content.len() <= MAX_BYTES && text.bytes().all(|it| it.is_ascii_hexdigit())
+        });
         let cursor =
             cursor.with_context(|| format!("{name} contains no cursor: delete it, or {remedy}"))?;
         // A symbolic link must stay a link.

@@ -88,8 +88,8 @@ fn explain(error: Error, path: &Path) -> anyhow::Error {
 }
 
 fn follow(args: &SubArgs, topic: &str, saved: &str) -> Result<Follower> {
-    let patience = args.timeout.map_or(NODE_TIMEOUT, |it| it.min(NODE_TIMEOUT));
-    client::reach(&args.target, patience)?;
+    let timeout = args.timeout.map_or(NODE_TIMEOUT, |it| it.min(NODE_TIMEOUT));
+    client::reach(&args.target, timeout)?;
     let client = client::build(client::options(&args.target).timeout(NODE_TIMEOUT))?;
     if !saved.is_empty() {
         // This read is answered at once. Without it, a failing mesh would look like a quiet topic.
@@ -123,7 +123,9 @@ fn print_batch(
             None => break,
         };
         print_entry(args, output, &entry)?;
-        *left -= u64::from(entry.message.is_some());
+        if entry.message.is_some() {
+            *left -= 1;
+        }
         count += 1;
     }
     Ok(Ok(count))

@@ -46,11 +46,15 @@ pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
     });
 
     // Other errors can mean that the node has refused the member.
-    let has_joined = outcome
-        .as_ref()
-        .err()
-        .is_none_or(|it| it.is::<StdoutClosed>());
-    for prefix in prefixes(args).into_iter().filter(|_| has_joined) {
+    let has_joined = match &outcome {
+        Ok(_) => true,
+        Err(error) => error.is::<StdoutClosed>(),
+    };
+    if !has_joined {
+        return outcome;
+    }
+
+    for prefix in prefixes(args) {
         let queue = text::of(&groups::name(group.as_bytes(), prefix.as_bytes()));
         stderr::print(&format!(
             "the group goes on collecting messages. If nobody needs it: zmesh queue delete '{}'",

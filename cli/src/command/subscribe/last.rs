@@ -11,14 +11,14 @@ use crate::values::ValueReader;
 
 /// Prints all last values, or as many as the user wants. The answer is negative if there are none.
 pub(super) fn run(args: &SubArgs) -> Result<Outcome> {
-    let patience = args.timeout.unwrap_or(NODE_TIMEOUT);
-    let reader = ValueReader::connect(&args.target, patience)?;
+    let timeout = args.timeout.unwrap_or(NODE_TIMEOUT);
+    let reader = ValueReader::connect(&args.target, timeout)?;
     let mut output = Output::stdout();
     let mut count = 0;
-    let most = args.count.unwrap_or(u64::MAX);
-    for prefix in apart(prefixes(args)) {
+    let limit = args.count.unwrap_or(u64::MAX);
+    for prefix in disjoint(prefixes(args)) {
         let mut kept = reader.ask(prefix.as_bytes())?;
-        while count < most {
+        while count < limit {
             let Some(frames) = reader.next(&mut kept)? else {
                 break;
             };
@@ -35,7 +35,7 @@ pub(super) fn run(args: &SubArgs) -> Result<Outcome> {
 }
 
 /// The prefixes that do not begin with another one, so that no value comes twice.
-fn apart(prefixes: BTreeSet<&str>) -> Vec<&str> {
+fn disjoint(prefixes: BTreeSet<&str>) -> Vec<&str> {
     let mut prefixes: Vec<&str> = prefixes.into_iter().collect();
     prefixes.dedup_by(|later, earlier| later.starts_with(*earlier));
     prefixes
@@ -48,6 +48,6 @@ mod tests {
     #[test]
     fn no_value_is_requested_twice() {
         let prefixes = BTreeSet::from(["A.", "A.b", "A.b.c", "B", "AB"]);
-        assert_eq!(apart(prefixes), ["A.", "AB", "B"]);
+        assert_eq!(disjoint(prefixes), ["A.", "AB", "B"]);
     }
 }

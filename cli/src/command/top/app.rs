@@ -96,23 +96,23 @@ impl App {
             KeyCode::Char(digit @ '1'..='6') => {
                 return self.show(Section::ALL[digit as usize - '1' as usize]);
             }
-            KeyCode::Tab => return self.turn(1),
-            KeyCode::BackTab => return self.turn(Section::ALL.len() - 1),
+            KeyCode::Tab => return self.cycle_section(1),
+            KeyCode::BackTab => return self.cycle_section(Section::ALL.len() - 1),
             KeyCode::Left | KeyCode::Char('<') => self.sort_by(-1),
             KeyCode::Right | KeyCode::Char('>') => self.sort_by(1),
             KeyCode::Char('r') => {
-                let reverse = &mut self.orders[self.section as usize].1;
+                let (_, reverse) = &mut self.orders[self.section as usize];
                 *reverse = !*reverse;
             }
-            KeyCode::Up | KeyCode::Char('k') => self.go(-1),
-            KeyCode::Down | KeyCode::Char('j') => self.go(1),
-            KeyCode::PageUp => self.go(-PAGE),
-            KeyCode::PageDown => self.go(PAGE),
+            KeyCode::Up | KeyCode::Char('k') => self.move_selection(-1),
+            KeyCode::Down | KeyCode::Char('j') => self.move_selection(1),
+            KeyCode::PageUp => self.move_selection(-PAGE),
+            KeyCode::PageDown => self.move_selection(PAGE),
             KeyCode::Home => self.rows[self.section as usize] = 0,
-            KeyCode::End => self.go(isize::MAX),
+            KeyCode::End => self.move_selection(isize::MAX),
             KeyCode::Enter => return self.enter(),
-            KeyCode::Char('n') => return self.other_node(1),
-            KeyCode::Char('p') => return self.other_node(-1),
+            KeyCode::Char('n') => return self.cycle_node(1),
+            KeyCode::Char('p') => return self.cycle_node(-1),
             _ => {}
         }
 
@@ -124,17 +124,17 @@ impl App {
         Effect::Refresh
     }
 
-    fn turn(&mut self, sections: usize) -> Effect {
+    fn cycle_section(&mut self, sections: usize) -> Effect {
         self.show(Section::ALL[(self.section as usize + sections) % Section::ALL.len()])
     }
 
     fn sort_by(&mut self, step: isize) {
         let columns = self.section.columns().len() as isize;
-        let column = &mut self.orders[self.section as usize].0;
+        let (column, _) = &mut self.orders[self.section as usize];
         *column = (*column as isize + step).rem_euclid(columns) as usize;
     }
 
-    fn go(&mut self, step: isize) {
+    fn move_selection(&mut self, step: isize) {
         let rows = self.grid().map_or(0, |grid| grid.rows.len());
         let Some(row) = self.row(rows) else { return };
         let row = row.saturating_add_signed(step).min(rows - 1);
@@ -160,7 +160,7 @@ impl App {
     }
 
     /// Shows the links and clients of the next or previous living node, by name.
-    fn other_node(&mut self, step: isize) -> Effect {
+    fn cycle_node(&mut self, step: isize) -> Effect {
         let Some(history) = &self.history else {
             return Effect::Nothing;
         };

@@ -16,7 +16,7 @@ const KEYS: &str = "1-6/Tab section  \u{2190}\u{2192} sort  r reverse  \u{2191}\
                     Enter clients  n/p node  q leave";
 
 /// Maximum width of a text column while other columns would be cut.
-const WIDEST: usize = 40;
+const MAX_COLUMN_WIDTH: usize = 40;
 
 /// How many lines the findings take at most.
 const FINDING_LINES: usize = 4;
@@ -136,8 +136,10 @@ fn table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
             .map(|text| text.chars().count())
             .max()
             .unwrap_or(0);
-        let title = columns[column].0.len() + usize::from(column == sorted);
-        Constraint::Length(longest.max(title).min(WIDEST) as u16)
+        let (name, _) = columns[column];
+        let mark_width = if column == sorted { 1 } else { 0 };
+        let title = name.len() + mark_width;
+        Constraint::Length(longest.max(title).min(MAX_COLUMN_WIDTH) as u16)
     });
 
     let table = Table::new(rows, widths.collect::<Vec<_>>())

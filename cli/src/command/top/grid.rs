@@ -364,8 +364,8 @@ fn note(client: &Connection) -> String {
     let stuck = client
         .stuck_for_seconds
         .map(|it| format!("stuck {}", age(it)));
-    let held = client.paused.then(|| "throttled".to_string());
-    let notes: Vec<String> = full.or(stuck).into_iter().chain(held).collect();
+    let throttled = client.paused.then(|| "throttled".to_string());
+    let notes: Vec<String> = full.or(stuck).into_iter().chain(throttled).collect();
     notes.join(", ")
 }
 

@@ -11,7 +11,7 @@ use crate::http::Answer;
 use crate::output::printable;
 
 /// Minimum time between two snapshots from which rates are computed.
-const LEAST_MS: u64 = 500;
+const MIN_INTERVAL_MS: u64 = 500;
 
 /// The data that a snapshot contains besides the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,11 +47,11 @@ pub(super) struct Sample {
 /// The mesh as JSON from the node, after a check that it can be parsed.
 pub(super) fn mesh_text(node: &Address) -> Result<String> {
     match http::get(node, "mesh", &[])? {
-        Answer::Yes(body) => {
+        Answer::Body(body) => {
             let _: Mesh = http::read(node, &body)?;
             Ok(body)
         }
-        Answer::No(reason) => bail!("{node} has no answer: {}: try again", printable(&reason)),
+        Answer::Refused(reason) => bail!("{node} has no answer: {}: try again", printable(&reason)),
     }
 }
 
@@ -75,11 +75,17 @@ impl Sample {
 
     fn of_node<T: DeserializeOwned>(&mut self, node: &Address, path: &str) -> Option<T> {
         let read = match http::get(node, path, &[("node", &self.node)]) {
-            Ok(Answer::Yes(body)) => http::read(node, &body).map_err(|error| format!("{error:#}")),
-            Ok(Answer::No(reason)) => Err(reason),
+            Ok(Answer::Body(body)) => http::read(node, &body).map_err(|error| format!("{error:#}")),
+            Ok(Answer::Refused(reason)) => Err(reason),
             Err(error) => Err(format!("{error:#}")),
         };
-        read.map_err(|error| self.missing = Some(error)).ok()
+        match read {
+            Ok(report) => Some(report),
+            Err(error) => {
+                self.missing = Some(error);
+                None
+            }
+        }
     }
 
     pub(super) fn overviews(&self) -> impl Iterator<Item = &Overview> {
@@ -106,9 +112,9 @@ impl History {
     }
 
     pub(super) fn push(&mut self, sample: Sample) {
-        let passed = sample.mesh.at_ms.saturating_sub(self.now.mesh.at_ms);
+        let elapsed_ms = sample.mesh.at_ms.saturating_sub(self.now.mesh.at_ms);
         let last = std::mem::replace(&mut self.now, sample);
-        if passed >= LEAST_MS {
+        if elapsed_ms >= MIN_INTERVAL_MS {
             self.before = Some(last);
         }
     }
@@ -116,14 +122,14 @@ impl History {
     /// Seconds between the two snapshots, by the clock of the node that answered.
     fn seconds(&self) -> Option<f64> {
         let before = self.before.as_ref()?;
-        let passed = self.now.mesh.at_ms.checked_sub(before.mesh.at_ms)?;
-        (passed > 0).then_some(passed as f64 / 1000.0)
+        let elapsed_ms = self.now.mesh.at_ms.checked_sub(before.mesh.at_ms)?;
+        (elapsed_ms > 0).then_some(elapsed_ms as f64 / 1000.0)
     }
 
     /// The rate of a counter. A counter that fell belongs to a new process.
     pub(super) fn rate(&self, before: Option<u64>, now: u64) -> Option<f64> {
-        let risen = now.checked_sub(before?).unwrap_or(now);
-        Some(risen as f64 / self.seconds()?)
+        let increase = now.checked_sub(before?).unwrap_or(now);
+        Some(increase as f64 / self.seconds()?)
     }
 
     /// The findings of the last snapshot, and the losses since the earlier one.

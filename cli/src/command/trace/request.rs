@@ -13,8 +13,8 @@ use crate::{http, output, stderr};
 pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
     let node = args.ask.target.node();
     let body = match http::get(node, "request", &[("id", id)])? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => {
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => {
             stderr::print(&format!("{node}: {}", printable(&reason)));
             return Ok(Outcome::Negative);
         }

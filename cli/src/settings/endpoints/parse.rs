@@ -135,29 +135,29 @@ fn begin(role: Role, address: &Given) -> Result<EndpointSetting, Refusal> {
 
 /// Sets a key other than `bind` and `connect`.
 fn set(setting: &mut EndpointSetting, key: &str, given: &Given) -> Result<(), Refusal> {
-    let it = &mut setting.endpoint;
+    let endpoint = &mut setting.endpoint;
     match key {
-        "socket" => it.socket = Some(given.choice(&SocketType::ALL)?),
-        "topic" => it.topic = Some(given.text()?),
-        "group" => it.group = Some(given.text()?),
-        "service" => it.service = Some(given.text()?),
-        "queue" => it.queue = Some(given.text()?),
-        "prefixes" => it.prefixes = prefixes(given)?,
-        "credit" => it.credit = Some(given.number(1..=MAX_ENDPOINT_CREDIT.into())? as u32),
-        "errors" => it.errors = given.boolean()?,
-        "failover" => it.failover = given.boolean()?,
-        "mode" => it.mode = Some(mode(given)?),
+        "socket" => endpoint.socket = Some(given.choice(&SocketType::ALL)?),
+        "topic" => endpoint.topic = Some(given.text()?),
+        "group" => endpoint.group = Some(given.text()?),
+        "service" => endpoint.service = Some(given.text()?),
+        "queue" => endpoint.queue = Some(given.text()?),
+        "prefixes" => endpoint.prefixes = prefixes(given)?,
+        "credit" => endpoint.credit = Some(given.number(1..=MAX_ENDPOINT_CREDIT.into())? as u32),
+        "errors" => endpoint.errors = given.boolean()?,
+        "failover" => endpoint.failover = given.boolean()?,
+        "mode" => endpoint.mode = Some(mode(given)?),
         "server-key" => match given {
             Given::Text(text) if is_key(text) && !Path::new(text).exists() => {
-                it.server_key = text.parse().ok()
+                endpoint.server_key = text.parse().ok()
             }
             Given::Text(text) if !text.is_empty() => setting.server_key_file = Some(given.path()?),
             _ => return Err("must be a public key of 40 characters, or its file".into()),
         },
         "key" => setting.key_file = Some(given.path()?),
-        "username" => it.username = Some(given.text()?),
+        "username" => endpoint.username = Some(given.text()?),
         "password-file" => setting.password_file = Some(given.path()?),
-        "client" => it.client = Some(given.text()?),
+        "client" => endpoint.client = Some(given.text()?),
         _ => return Err(format!("unknown key; an endpoint has {}", KEYS.join(", "))),
     }
     Ok(())

@@ -48,7 +48,7 @@ fn topic() -> Table {
         ),
         key(
             "when-full",
-            code(topics::WHEN_FULL[usize::from(rule.is_protected)].0),
+            code(if rule.is_protected { "refuse" } else { "evict" }),
             "What happens when `kept-size` is used up: `evict` removes the topics that have been \
              silent longest, and `refuse` keeps the stored values of this rule and refuses new \
              values. Needs `keep`.",

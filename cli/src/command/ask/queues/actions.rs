@@ -184,7 +184,8 @@ impl Action {
         <Self as clap::Subcommand>::has_subcommand(word)
     }
 
-    /// The one task that it concerns. Fails if it selects no task, or does so in two ways.
+    /// The id of the single task that the action concerns. Fails if a required id is missing, or if
+    /// both an id and a reason are given.
     pub(super) fn id(&self) -> Result<Option<&str>> {
         let (id, needs_id) = match self {
             Self::Cancel(task) => (&task.id, true),

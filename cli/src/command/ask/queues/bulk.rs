@@ -1,6 +1,6 @@
 //! `zmesh queue retry` and `discard` for many tasks, and the list of dead letters with a reason.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use serde::Deserialize;
 use zmesh_core::queues::BulkStep;
 use zmesh_node::report::current::{DeadTasks, Retried};
@@ -14,7 +14,8 @@ use crate::missing::Missing;
 use crate::output::{counted, printable, thousands};
 use crate::{output, stderr};
 
-/// Enough for a million dead letters. It ends the command if they die as fast as they are retried.
+/// Enough for a million dead letters. The limit ends the command if tasks die as fast as they are
+/// retried.
 const MAX_ROUNDS: u32 = 100;
 
 const NO_REASON: &str = "no failed task has this reason. A restart can erase the reasons of \
@@ -45,17 +46,24 @@ pub(super) fn retry(
     let node = args.target.node();
     let query = query(name, reason);
     // Nodes of 0.2.2 can only retry all dead letters.
-    let is_new = reason.is_some() || also_failed;
-    if is_new {
+    let needs_retry_route = reason.is_some() || also_failed;
+    if needs_retry_route {
         count_dead(args, name, reason)?;
     }
-    let path = if is_new { "retry" } else { "dead-tasks" };
-    let of_failed = [&query[..], &[("failed", "true")]].concat();
+    let path = if needs_retry_route {
+        "retry"
+    } else {
+        "dead-tasks"
+    };
+    let failed_query = [&query[..], &[("failed", "true")]].concat();
 
-    // These come first. A revived dead letter could fail again, and would be retried twice.
-    let failed = also_failed
-        .then(|| repeat(node, http::post, path, &of_failed))
-        .transpose()?;
+    // Retry the failed tasks first. Otherwise a dead letter that fails again at once would be
+    // retried twice.
+    let failed = if also_failed {
+        Some(repeat(node, http::post, path, &failed_query)?)
+    } else {
+        None
+    };
     let mut changed = repeat(node, http::post, path, &query)?;
 
     let letters = thousands(changed.tasks);
@@ -95,11 +103,10 @@ pub(super) fn count_dead(args: &AskArgs, name: &str, reason: Option<&str>) -> Re
         node,
         &accepted(node, http::get(node, "dead-tasks", &query)?)?,
     )?;
-    ensure!(
-        list.matching.is_some(),
-        "{node} is too old for this command: upgrade it"
-    );
-    Ok(list.matching.unwrap_or_default())
+    let Some(count) = list.matching else {
+        bail!("{node} is too old for this command: upgrade it");
+    };
+    Ok(count)
 }
 
 pub(super) fn query<'a>(name: &'a str, reason: Option<&'a str>) -> Vec<(&'a str, &'a str)> {
@@ -120,7 +127,8 @@ fn repeat(node: &Address, method: Method, path: &str, query: &[(&str, &str)]) ->
         tasks += answer.tasks;
         rounds += 1;
 
-        // An owner with very many runs out of time. One of 0.2.2 names no place to continue at.
+        // An owner with very many tasks runs out of time, and returns the position at which to
+        // continue. An owner of 0.2.2 returns no position.
         let Continuation { next } = http::read(node, &body)?;
         let has_more = match next {
             Some(_) => next != after,
@@ -141,8 +149,8 @@ fn repeat(node: &Address, method: Method, path: &str, query: &[(&str, &str)]) ->
 
 fn accepted(node: &Address, answer: Answer) -> Result<String> {
     match answer {
-        Answer::Yes(body) => Ok(body),
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        Answer::Body(body) => Ok(body),
+        Answer::Refused(reason) => bail!("{node}: {}", printable(&reason)),
     }
 }
 

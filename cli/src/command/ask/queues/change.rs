@@ -15,27 +15,38 @@ use crate::output::{self, counted, printable};
 pub(super) fn switch(args: &QueueArgs, name: &str, action: &str) -> Result<Outcome> {
     let node = args.ask.target.node();
     let body = match http::post(node, action, &[("queue", name)])? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let text = format!("{} is {action}d", printable(name));
     output::print(if args.ask.json { &body } else { &text })?;
     Ok(Missing::of(&body).report())
 }
 
-/// Removes the waiting tasks of a queue, or with `is_whole` the queue itself.
-pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Outcome> {
-    if is_whole && groups::parts(name.as_bytes()).is_some() && !is_listed(&args.ask, name)? {
+/// What [`remove`] removes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Removal {
+    WaitingTasks,
+    Queue,
+}
+
+/// Removes the waiting tasks of a queue, or the queue itself.
+pub(super) fn remove(args: &QueueArgs, name: &str, removal: Removal) -> Result<Outcome> {
+    let is_group = groups::parts(name.as_bytes()).is_some();
+    if removal == Removal::Queue && is_group && !is_listed(&args.ask, name)? {
         return end_group(args, name);
     }
     let Some((report, _)) = find(&args.ask, name)? else {
         return Ok(Outcome::Negative);
     };
 
-    let count = |it: &Queue| it.ready + it.delayed + u64::from(is_whole) * (it.given + it.dead);
+    let count = |queue: &Queue| match removal {
+        Removal::WaitingTasks => queue.ready + queue.delayed,
+        Removal::Queue => queue.ready + queue.delayed + queue.given + queue.dead,
+    };
     let count = report.queues.iter().map(count).sum();
     let shown = printable(name);
-    let (path, question) = if is_whole {
+    let (path, question) = if removal == Removal::Queue {
         (
             "queues",
             format!("Delete {shown} with {}?", counted(count, "task")),
@@ -71,13 +82,14 @@ fn end_group(args: &QueueArgs, name: &str) -> Result<Outcome> {
         return Ok(Outcome::Negative);
     }
     let answer = http::delete(node, "queues", &[("queue", name)])?;
-    if let Answer::Yes(body) = &answer
+    if let Answer::Body(body) = &answer
         && !http::read::<Deleted>(node, body)?.group
     {
-        // This prints why there is none.
+        // `find` prints why there is no such group.
         return find(&args.ask, name).map(|_| Outcome::Negative);
     }
-    Ok(print(args, answer, |_| format!("{shown} is deleted"))?.1)
+    let (_, outcome) = print(args, answer, |_| format!("{shown} is deleted"))?;
+    Ok(outcome)
 }
 
 #[derive(Deserialize)]
@@ -90,8 +102,8 @@ struct Cancellation {
 pub(super) fn cancel(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> {
     let node = args.ask.target.node();
     let body = match http::post(node, "cancel", &[("queue", name), ("id", id)])? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let Cancellation { outcome, in_time } = http::read(node, &body)?;
     let state = match &outcome[..] {
@@ -123,13 +135,14 @@ pub(super) fn dead_letter(
     let query = [("queue", name), ("id", id)];
     let shown = printable(id);
     let name = printable(name);
-    let (answer, done) = match is_retry {
-        true => (
-            http::post(node, "dead-task", &query)?,
-            "is back in the queue",
-        ),
-        false if !args.confirm.ask(&format!("Discard {shown}?"))? => return Ok(Outcome::Negative),
-        false => (http::delete(node, "dead-task", &query)?, "is discarded"),
+    let (answer, done) = if is_retry {
+        let answer = http::post(node, "dead-task", &query)?;
+        (answer, "is back in the queue")
+    } else {
+        if !args.confirm.ask(&format!("Discard {shown}?"))? {
+            return Ok(Outcome::Negative);
+        }
+        (http::delete(node, "dead-task", &query)?, "is discarded")
     };
 
     let (tasks, outcome) = print(args, answer, |tasks| match tasks {
@@ -154,8 +167,8 @@ fn print(
 ) -> Result<(u64, Outcome)> {
     let node = args.ask.target.node();
     let body = match answer {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let Changed { tasks, .. } = http::read(node, &body)?;
     let missing = Missing::of(&body);

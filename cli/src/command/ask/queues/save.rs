@@ -19,8 +19,8 @@ pub(super) fn all(args: &QueueArgs, name: &str) -> Result<Outcome> {
     let node = args.ask.target.node();
     let query = [("queue", name), ("limit", "1"), ("ids", "true")];
     let body = match http::get(node, "dead-tasks", &query)? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        Answer::Body(body) => body,
+        Answer::Refused(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let list: DeadTasks = http::read(node, &body)?;
     let mut outcome = Missing::of(&body).report();
@@ -48,8 +48,8 @@ pub(super) fn one(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> {
         let offset = data.len().to_string();
         let query = [("queue", name), ("id", id), ("offset", &offset)];
         let part: DeadTaskPart = match http::get(node, "dead-task", &query)? {
-            Answer::Yes(body) => http::read(node, &body)?,
-            Answer::No(reason) => {
+            Answer::Body(body) => http::read(node, &body)?,
+            Answer::Refused(reason) => {
                 stderr::print(&format!(
                     "{} is not saved: {}",
                     printable(id),

@@ -76,12 +76,15 @@ pub(super) fn running_table(report: &RunningTasks) -> String {
         ("FRAMES", Left),
     ]);
     for task in &report.tasks {
-        let worker = task.worker.zip(task.node.as_ref());
+        let worker = match (task.worker, &task.node) {
+            (Some(id), Some(node)) => format!("{id} at {node}"),
+            _ => "awaited".into(),
+        };
         table.row([
             task.id.clone(),
             task.attempts.to_string(),
             output::age(task.age_seconds),
-            worker.map_or("awaited".into(), |(id, node)| format!("{id} at {node}")),
+            worker,
             preview(&task.frames, task.truncated, task.bytes) + &last_failure(&task.reason),
         ]);
     }
@@ -110,8 +113,10 @@ fn last_failure(reason: &str) -> String {
     }
 }
 
-fn preview(frames: &[String], is_cut: bool, bytes: u64) -> String {
+fn preview(frames: &[String], is_truncated: bool, bytes: u64) -> String {
     let mut parts: Vec<_> = frames.iter().map(|it| printable(it)).collect();
-    parts.extend(is_cut.then(|| format!("(cut from {} bytes)", thousands(bytes))));
+    if is_truncated {
+        parts.push(format!("(cut from {} bytes)", thousands(bytes)));
+    }
     parts.join("  ")
 }

@@ -24,16 +24,16 @@ impl Place {
     /// The places that exist for the nodes of the requester and the worker. There are none if
     /// these do not answer over HTTP.
     pub(super) fn all(ends: [SocketAddr; 2]) -> Vec<Self> {
-        let places = services(ends, TRIES).map(|it| it.0);
+        let places = services(ends, TRIES).map(|(place, _)| place);
         BTreeSet::from_iter(places).into_iter().collect()
     }
 
     /// A new service whose owner is here.
     pub(super) fn service(self, ends: [SocketAddr; 2]) -> Result<String> {
-        let found = services(ends, 100 * TRIES)
-            .find(|it| it.0 == self)
+        let (_, service) = services(ends, 100 * TRIES)
+            .find(|(place, _)| *place == self)
             .context("the members of the mesh have changed: measure again")?;
-        Ok(found.1)
+        Ok(service)
     }
 
     /// Its name in JSON.
@@ -63,15 +63,19 @@ fn services(ends: [SocketAddr; 2], tries: usize) -> impl Iterator<Item = (Place,
     let [from, to] = ends.map(|it| route::ask::<Node>(&it, "node", &[]));
     let nodes = from.zip(to);
     let start = new_service();
-    let members = nodes.as_ref().map_or(0, |it| it.0.view_size as usize);
+    let members = nodes
+        .as_ref()
+        .map_or(0, |(from, _)| from.view_size as usize);
     (0..members * tries).map_while(move |number| {
         let (from, to) = nodes.as_ref()?;
         let service = format!("{start}.{number}");
         let Owner { owner, .. } = route::ask(&ends[0], "owner", &[("topic", &service)])?;
-        let place = match owner {
-            it if it == from.name => Place::Requester,
-            it if it == to.name => Place::Worker,
-            _ => Place::Third,
+        let place = if owner == from.name {
+            Place::Requester
+        } else if owner == to.name {
+            Place::Worker
+        } else {
+            Place::Third
         };
         Some((place, service))
     })
