@@ -45,12 +45,12 @@ const TAG_BYTES: usize = 16;
 
 /// The key for boxes between a key pair and the other side's public key. Returns `None` for weak
 /// public keys, with which everybody knows the shared secret.
-fn shared(own: &KeyPair, other: &PublicKey) -> Option<BoxKey> {
+fn shared_key(own: &KeyPair, other: &PublicKey) -> Option<BoxKey> {
     BoxKey::from_shared_secret(&own.agree(other))
 }
 
 /// A nonce that ends with a counter.
-fn counted(prefix: &Prefix, count: u64) -> [u8; 24] {
+fn counter_nonce(prefix: &Prefix, count: u64) -> [u8; 24] {
     let mut nonce = [0; 24];
     nonce[..16].copy_from_slice(prefix);
     nonce[16..].copy_from_slice(&count.to_be_bytes());
@@ -58,7 +58,7 @@ fn counted(prefix: &Prefix, count: u64) -> [u8; 24] {
 }
 
 /// A nonce that ends with random bytes.
-fn random(prefix: &[u8; 8], tail: &[u8; 16]) -> [u8; 24] {
+fn random_nonce(prefix: &[u8; 8], tail: &[u8; 16]) -> [u8; 24] {
     let mut nonce = [0; 24];
     nonce[..8].copy_from_slice(prefix);
     nonce[8..].copy_from_slice(tail);

@@ -15,13 +15,14 @@ use tokio::time::timeout;
 const HEAD_START: Duration = Duration::from_millis(500);
 /// How long a search waits for the first look-up of a name. A later result serves the next search.
 const FIRST_LOOKUP: Duration = Duration::from_secs(2);
-/// The same if an earlier look-up has a result.
+/// How long a search waits for a look-up if an earlier look-up has a result.
 const LATER_LOOKUP: Duration = Duration::from_millis(250);
 
 /// What the look-ups of a name have found.
 #[derive(Debug, Default)]
 struct Found {
-    /// From the last look-up that worked. While the name service is down, nodes rarely move.
+    /// The result of the last successful look-up. It stays in use while the name service is down,
+    /// because nodes rarely move.
     sockets: Vec<SocketAddr>,
     error: Option<String>,
     is_pending: bool,
@@ -42,7 +43,7 @@ impl Address {
         Self { text, found }
     }
 
-    /// The path, unless it is an address of TCP.
+    /// The path of an IPC address, or `None` for a TCP address.
     pub fn ipc_path(&self) -> Option<&str> {
         self.text.strip_prefix("ipc://")
     }
@@ -54,10 +55,10 @@ impl Address {
         }
 
         let mut found = self.found.subscribe();
-        let mut patience = FIRST_LOOKUP;
+        let mut time_limit = FIRST_LOOKUP;
         let is_due = self.found.send_if_modified(|found| {
             if !found.sockets.is_empty() || found.error.is_some() {
-                patience = LATER_LOOKUP;
+                time_limit = LATER_LOOKUP;
             }
             !std::mem::replace(&mut found.is_pending, true)
         });
@@ -65,10 +66,9 @@ impl Address {
             self.begin_lookup();
         }
 
-        if timeout(patience, found.wait_for(|it| !it.is_pending))
-            .await
-            .is_err()
-        {
+        let lookup = found.wait_for(|it| !it.is_pending);
+        let is_late = timeout(time_limit, lookup).await.is_err();
+        if is_late {
             let late = || "the look-up of its name has no answer".into();
             self.found
                 .send_modify(|it| _ = it.error.get_or_insert_with(late));
@@ -82,7 +82,8 @@ impl Address {
         }
     }
 
-    /// It has a thread of its own, because a runtime that ends waits for its blocking tasks.
+    /// Starts a look-up on a thread of its own, because a runtime that ends would wait for its
+    /// blocking tasks.
     fn begin_lookup(&self) {
         let text = self.text.clone();
         let found = self.found.clone();
@@ -115,15 +116,15 @@ impl Found {
 pub struct Target {
     /// The position in the list of addresses.
     pub index: usize,
-    /// One result of its look-up. IPC has none.
+    /// One of the hosts that the address resolves to. `None` for IPC.
     pub socket: Option<SocketAddr>,
 }
 
 impl Target {
     /// Opens a TCP connection within this time.
-    pub async fn connect(self, patience: Duration) -> io::Result<TcpStream> {
+    pub async fn connect(self, time_limit: Duration) -> io::Result<TcpStream> {
         let socket = self.socket.ok_or(io::ErrorKind::Unsupported)?;
-        let stream = timeout(patience, TcpStream::connect(socket)).await??;
+        let stream = timeout(time_limit, TcpStream::connect(socket)).await??;
         // TCP can connect a socket to itself while nothing listens on a local port.
         if stream.local_addr()? == socket {
             return Err(io::ErrorKind::ConnectionRefused.into());
@@ -138,9 +139,9 @@ impl Target {
 pub struct Start {
     /// The first target, unless it is tried last.
     pub target: Target,
-    /// Whether it is tried last, because it has just failed.
+    /// Whether the target is tried last, because it has just failed.
     pub is_last: bool,
-    /// So many further hosts of each name are tried last.
+    /// How many further hosts of each name are tried last.
     pub shift: usize,
 }
 
@@ -152,7 +153,7 @@ impl Start {
         } else {
             all.split_first_mut()
         };
-        split.map(|it| it.1).unwrap_or_default()
+        split.map(|(_, others)| others).unwrap_or_default()
     }
 }
 
@@ -167,8 +168,11 @@ pub enum Outcome<T> {
 
 enum Step {
     LookUp(usize, Address),
-    /// The flag says whether there is another node to choose.
-    Open(Target, bool),
+    Open {
+        target: Target,
+        /// Whether there is another node to choose.
+        has_choice: bool,
+    },
 }
 
 enum Progress<T> {
@@ -176,7 +180,7 @@ enum Progress<T> {
     Ended(Outcome<T>),
 }
 
-/// Tries each host of each address once. Its attempts end with it.
+/// Tries each host of each address once. Dropping the round cancels its attempts.
 ///
 /// Invariant: a look-up or a host that hangs delays the next by no more than a head start.
 pub struct Round<T> {
@@ -192,15 +196,19 @@ impl<T: Send + 'static> Round<T> {
     /// A round of the addresses in a range of the list.
     pub fn new(addresses: &[Address], choice: Range<usize>, start: Start) -> Self {
         let count = choice.len();
-        let first = start.target.index + usize::from(start.is_last);
+        let first = if start.is_last {
+            start.target.index + 1
+        } else {
+            start.target.index
+        };
         let step = |index: usize| match addresses[index].ipc_path() {
-            Some(_) => Step::Open(
-                Target {
+            Some(_) => Step::Open {
+                target: Target {
                     index,
                     socket: None,
                 },
-                count > 1,
-            ),
+                has_choice: count > 1,
+            },
             None => Step::LookUp(index, addresses[index].clone()),
         };
 
@@ -223,7 +231,8 @@ impl<T: Send + 'static> Round<T> {
         self
     }
 
-    /// The next attempt that ends. `open` makes one, and learns whether there are other nodes.
+    /// Waits for the next attempt that ends. `open` starts an attempt. Its second argument says
+    /// whether there are other nodes to choose from.
     pub async fn next<F>(
         &mut self,
         open: impl Fn(Target, bool) -> F,
@@ -235,21 +244,18 @@ impl<T: Send + 'static> Round<T> {
             match self.steps.pop_front() {
                 Some(Step::LookUp(index, address)) => {
                     self.running.spawn(async move {
-                        let unknown = |why| Progress::Ended(Outcome::Unknown(why));
-                        let progress = address
-                            .sockets()
-                            .await
-                            .map_or_else(unknown, Progress::Found);
-                        (
-                            Target {
-                                index,
-                                socket: None,
-                            },
-                            progress,
-                        )
+                        let progress = match address.sockets().await {
+                            Ok(sockets) => Progress::Found(sockets),
+                            Err(why) => Progress::Ended(Outcome::Unknown(why)),
+                        };
+                        let target = Target {
+                            index,
+                            socket: None,
+                        };
+                        (target, progress)
                     });
                 }
-                Some(Step::Open(target, has_choice)) => {
+                Some(Step::Open { target, has_choice }) => {
                     let attempt = open(target, has_choice);
                     self.running.spawn(async move {
                         (target, Progress::Ended(Outcome::Tried(attempt.await)))
@@ -273,8 +279,13 @@ impl<T: Send + 'static> Round<T> {
             shift,
         } = self.start;
         let known = sockets.iter().position(|it| Some(*it) == target.socket);
-        let first = (known.map_or(0, |it| it + usize::from(is_last)) + shift) % sockets.len();
-        sockets.rotate_left(first);
+        let first = match known {
+            Some(position) if is_last => position + 1,
+            Some(position) => position,
+            None => 0,
+        };
+        let rotation = (first + shift) % sockets.len();
+        sockets.rotate_left(rotation);
         match known {
             Some(_) => rotate(self.start.others_in(&mut sockets), self.offset),
             None => rotate(&mut sockets, self.offset),
@@ -282,8 +293,8 @@ impl<T: Send + 'static> Round<T> {
 
         let has_choice = self.has_choice || sockets.len() > 1;
         for socket in sockets.into_iter().rev().map(Some) {
-            self.steps
-                .push_front(Step::Open(Target { index, socket }, has_choice));
+            let target = Target { index, socket };
+            self.steps.push_front(Step::Open { target, has_choice });
         }
     }
 }

@@ -15,10 +15,10 @@ pub const MAX_READY_BYTES: usize = 8 << 10;
 /// How a connection is secured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mechanism {
-    /// Not at all.
+    /// No authentication and no encryption.
     #[default]
     Null,
-    /// Not at all either, but the client gives a name.
+    /// No encryption, but the client gives a user name.
     Plain,
     /// With keys and encryption.
     Curve,
@@ -130,8 +130,8 @@ pub const INSTANCE: &str = "X-Instance";
 /// The maximum length of a name in these properties, because READY is limited.
 pub const MAX_NAME_BYTES: usize = 1024;
 
-/// The properties of a socket of this type, with the limits of messages if the other side is to
-/// know them.
+/// The properties of a socket of this type. If `limits` is set, they also announce the limits for
+/// messages.
 pub fn metadata(socket_type: &str, limits: Option<FrameLimits>) -> Vec<u8> {
     let mut data = Vec::new();
     put_property(&mut data, "Socket-Type", socket_type.as_bytes());
@@ -208,13 +208,16 @@ pub fn limits(body: &[u8]) -> Option<FrameLimits> {
     })
 }
 
-/// A property in a READY command's body; `None` also if that is malformed.
+/// A property in a READY command's body. `None` if it is missing, or the command is malformed.
 pub fn property(body: &[u8], wanted: &str) -> Option<Vec<u8>> {
     let (name, data) = command_parts(body)?;
-    (name == b"READY").then(|| property_of(data, wanted))?
+    if name != b"READY" {
+        return None;
+    }
+    property_of(data, wanted)
 }
 
-/// A property in the metadata of a socket; `None` also if they are malformed.
+/// A property in the metadata of a socket. `None` if it is missing, or the metadata is malformed.
 pub fn property_of(mut data: &[u8], wanted: &str) -> Option<Vec<u8>> {
     let mut found = None;
     while !data.is_empty() {

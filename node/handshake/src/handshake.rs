@@ -150,7 +150,7 @@ impl Pending {
         Self::receive_after_signature(stream, policy).await
     }
 
-    /// The same after [`send_signature`].
+    /// Like [`Self::receive`], for a caller that has already called [`send_signature`].
     pub async fn receive_after_signature(
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
         policy: &Policy<'_>,
@@ -203,7 +203,7 @@ impl Pending {
         let socket_type = socket_type_of(self.metadata())?;
         match answer(&socket_type, self.username()) {
             Ok(own) => {
-                self.answer(stream, &with(metadata(own, limits), properties))
+                self.answer(stream, &with_properties(metadata(own, limits), properties))
                     .await
             }
             Err(reason) => {
@@ -271,7 +271,7 @@ fn socket_type_of(metadata: &[u8]) -> Result<String, HandshakeError> {
     socket_type.ok_or(HandshakeError::Malformed)
 }
 
-fn with(mut metadata: Vec<u8>, properties: &Properties<'_>) -> Vec<u8> {
+fn with_properties(mut metadata: Vec<u8>, properties: &Properties<'_>) -> Vec<u8> {
     for (name, value) in properties {
         put_property(&mut metadata, name, value);
     }
@@ -296,24 +296,24 @@ async fn greet_back(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     policy: &Policy<'_>,
 ) -> Result<ClientGreeting, HandshakeError> {
-    let open = greeting(Mechanism::Null);
+    let null_greeting = greeting(Mechanism::Null);
     let mut bytes = [0; GREETING_BYTES];
     let (start, rest) = bytes.split_at_mut(SIGNATURE_BYTES);
     let asked_at = Instant::now();
     read_signature(stream, start).await?;
 
-    // That took libzmq one round trip, and the rest may take another.
-    let patience = GREETING_TIMEOUT + 2 * asked_at.elapsed();
+    // The signature took libzmq one round trip, and the rest of the greeting may take another.
+    let read_timeout = GREETING_TIMEOUT + 2 * asked_at.elapsed();
     let mut has_answered = false;
     let mut filled = 0;
     while filled < rest.len() {
         let read = stream.read(&mut rest[filled..]);
-        match tokio::time::timeout(patience, read).await {
+        match tokio::time::timeout(read_timeout, read).await {
             Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
             Ok(read) => filled += read?,
             Err(_) if has_answered || !policy.plain => {}
             Err(_) => {
-                stream.write_all(&open[SIGNATURE_BYTES..]).await?;
+                stream.write_all(&null_greeting[SIGNATURE_BYTES..]).await?;
                 has_answered = true;
             }
         }
@@ -327,7 +327,9 @@ async fn greet_back(
         Mechanism::Null | Mechanism::Plain => policy.plain,
         Mechanism::Curve => true,
     };
-    if !accepted || has_answered && mechanism != Mechanism::Null {
+    // An early answer has already announced the mechanism NULL.
+    let differs_from_answer = has_answered && mechanism != Mechanism::Null;
+    if !accepted || differs_from_answer {
         return Err(HandshakeError::Encryption);
     }
 
@@ -376,7 +378,7 @@ pub async fn read_signature(
 
 /// Reads a READY command without encryption.
 fn null(body: Vec<u8>) -> Result<Credentials, HandshakeError> {
-    let body = refusal(body)?;
+    let body = check_refusal(body)?;
     match command_parts(&body) {
         Some((b"READY", metadata)) => Ok(Credentials {
             metadata: metadata.to_vec(),
@@ -442,7 +444,7 @@ fn command(body: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the command, or the reason if it is an ERROR.
-fn refusal(body: Vec<u8>) -> Result<Vec<u8>, HandshakeError> {
+fn check_refusal(body: Vec<u8>) -> Result<Vec<u8>, HandshakeError> {
     match error_reason(&body) {
         Some(reason) => Err(HandshakeError::Refused(reason)),
         None => Ok(body),

@@ -96,7 +96,7 @@ impl KeyPair {
         }
     }
 
-    /// The secret that this pair shares with another one, of which the public half is known.
+    /// The Diffie-Hellman secret that this pair shares with the owner of another public key.
     pub(crate) fn agree(&self, other: &PublicKey) -> [u8; 32] {
         let other = x25519_dalek::PublicKey::from(other.0);
         self.secret.diffie_hellman(&other).to_bytes()
@@ -152,7 +152,8 @@ fn value(text: &str, name: &'static str) -> Result<[u8; 32], KeyError> {
 
 fn encode(bytes: &[u8; 32]) -> String {
     let mut text = String::with_capacity(40);
-    for word in bytes.as_chunks().0 {
+    let (words, _) = bytes.as_chunks();
+    for word in words {
         let word = u32::from_be_bytes(*word);
         let digits = [85u32.pow(4), 85u32.pow(3), 85u32.pow(2), 85, 1];
         text.extend(digits.map(|power| char::from(DIGITS[(word / power % 85) as usize])));
@@ -165,8 +166,9 @@ fn decode(text: &str) -> Result<[u8; 32], KeyError> {
     if text.len() != 40 {
         return Err(KeyError::NotAKey);
     }
-    let words = bytes.as_chunks_mut::<4>().0;
-    for (word, digits) in words.iter_mut().zip(text.as_bytes().as_chunks::<5>().0) {
+    let (words, _) = bytes.as_chunks_mut::<4>();
+    let (groups, _) = text.as_bytes().as_chunks::<5>();
+    for (word, digits) in words.iter_mut().zip(groups) {
         let number = digits.iter().try_fold(0u64, |number, digit| {
             let value = DIGITS.iter().position(|it| it == digit)?;
             Some(number * 85 + value as u64)

@@ -22,8 +22,8 @@ pub fn random_bytes<const LENGTH: usize>() -> [u8; LENGTH] {
     bytes
 }
 
-/// The words of a peer, without characters that could control a terminal, forge a line of a log, or
-/// reverse the text that follows.
+/// Converts a peer's bytes to text. Escapes the characters that could control a terminal, forge a
+/// line of a log, or reverse the text that follows.
 pub fn printable(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

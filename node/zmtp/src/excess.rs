@@ -67,14 +67,14 @@ impl Excess {
 
 /// The position within a skipped message.
 #[derive(Debug)]
-pub(crate) struct Passing {
+pub(crate) struct Skipping {
     /// Bytes of the current frame that have not arrived.
     left: u64,
     /// Whether another frame follows.
     more: bool,
 }
 
-impl Passing {
+impl Skipping {
     /// Begins at the first frame.
     pub(crate) fn new() -> Self {
         Self {
@@ -83,17 +83,17 @@ impl Passing {
         }
     }
 
-    /// Continues from `at`, and moves it to the next command, to the end of the buffer, or to the
-    /// end of the message, for which it returns `None`.
+    /// Skips bytes from `at` on, and advances `at`. Stops at the next command, at the end of the
+    /// buffer, or at the end of the message. Returns `None` at the end of the message.
     pub(crate) fn next(
         &mut self,
         buffer: &[u8],
         at: &mut usize,
     ) -> Result<Option<Item>, FrameError> {
         loop {
-            let here = self.left.min((buffer.len() - *at) as u64);
-            *at += here as usize;
-            self.left -= here;
+            let skipped = self.left.min((buffer.len() - *at) as u64);
+            *at += skipped as usize;
+            self.left -= skipped;
             if self.left > 0 {
                 return Ok(Some(Item::Incomplete { need: 1 }));
             }

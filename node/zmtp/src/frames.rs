@@ -192,11 +192,11 @@ fn any_item(buffer: &[u8], at: usize, limits: FrameLimits) -> Result<Item, Frame
         check_flags(buffer, position)?;
         let body = position + frame.header;
         // A command is not part of a message.
-        let most = match frame.flags & COMMAND {
+        let max_length = match frame.flags & COMMAND {
             0 => (limits.message_bytes as u64).saturating_sub((body - at) as u64),
             _ => MAX_COMMAND_BYTES,
         };
-        if frame.length > most {
+        if frame.length > max_length {
             return Err(FrameError::TooLarge);
         }
         let end = body + frame.length as usize;
@@ -242,8 +242,9 @@ fn any_item(buffer: &[u8], at: usize, limits: FrameLimits) -> Result<Item, Frame
 /// Only MORE, LONG and COMMAND are defined; a command has no MORE.
 pub(crate) fn check_flags(buffer: &[u8], at: usize) -> Result<(), FrameError> {
     let flags = buffer.get(at).copied().unwrap_or(0);
-    let unknown = flags & !(MORE | LONG | COMMAND) != 0;
-    if unknown || flags & COMMAND != 0 && flags & MORE != 0 {
+    let has_unknown_flag = flags & !(MORE | LONG | COMMAND) != 0;
+    let is_command_with_more = flags & COMMAND != 0 && flags & MORE != 0;
+    if has_unknown_flag || is_command_with_more {
         Err(FrameError::BadFlags)
     } else {
         Ok(())
@@ -323,7 +324,10 @@ pub fn frames(
 ) -> impl Iterator<Item = (usize, Range<usize>)> + '_ {
     let mut at = range.start;
     std::iter::from_fn(move || {
-        let frame = frame_at(buffer, at).filter(|_| at < range.end)?;
+        if at >= range.end {
+            return None;
+        }
+        let frame = frame_at(buffer, at)?;
         let start = at;
         let body = at + frame.header;
         at = body + frame.length as usize;
@@ -335,7 +339,7 @@ pub fn frames(
 pub fn first_frame(message: &[u8]) -> &[u8] {
     frames(message, 0..message.len())
         .next()
-        .and_then(|it| message.get(it.1))
+        .and_then(|(_, body)| message.get(body))
         .unwrap_or_default()
 }
 

@@ -69,9 +69,8 @@ pub fn pong(ping_data: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A worker that leaves this many PINGs unanswered has stopped. They are counted instead of using a
-/// timeout: a node that was stopped itself has sent no PINGs in the meantime, and reads the answers
-/// when it continues.
+/// A worker that leaves this many PINGs unanswered has stopped. Counting PINGs is safer than a
+/// timeout: a paused node sends no PINGs, and reads the answers when it resumes.
 const UNANSWERED: u32 = 3;
 
 /// PINGs that a worker has not answered.

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::excess::{Excess, Passing};
+use crate::excess::{Excess, Skipping};
 use crate::frames::{FrameError, FrameLimits, Item, Span, item_at};
 use crate::pool::{Filling, Pool};
 
@@ -44,8 +44,8 @@ pub struct Arena {
     large: Pool,
 }
 
-/// How many commands may be between the frames of one message, apart from one for each 64 KiB that
-/// have arrived: a large message on a slow line takes long, and the client sends PINGs meanwhile.
+/// How many commands may be between the frames of one message. Each 64 KiB of the message allow one
+/// more, because a large message takes long on a slow line, and the client sends PINGs meanwhile.
 pub const MOST_INNER: usize = 16;
 
 /// The result of one read.
@@ -77,20 +77,20 @@ pub struct Scanned {
 pub struct Intake {
     /// The start of an incomplete message.
     partial: BytesMut,
-    /// Set if its buffer is from a pool.
+    /// Set if the buffer of `partial` is from a pool.
     filling: Option<Filling>,
     /// How many bytes `partial` needs before the next scan.
     need: usize,
     /// The last read took all available data, so another one would find nothing.
     drained: bool,
     /// The last read used this connection's own buffer.
-    own: bool,
+    uses_own_buffer: bool,
     /// Number of commands between the frames of the incomplete message.
     inner: usize,
     /// Whether messages over the limits are skipped instead of causing an error.
     lenient: bool,
     /// The position within a skipped message, if there is one.
-    passing: Option<Passing>,
+    skipping: Option<Skipping>,
 }
 
 impl Arena {
@@ -109,10 +109,8 @@ impl Arena {
 
     fn room_for(&mut self, bytes: usize) -> &mut BytesMut {
         if self.spare.capacity() < bytes {
-            let free = self.used.iter_mut().take(BUFFERS_TRIED);
-            let free = free
-                .map(|used| used.try_reclaim(ARENA_BYTES))
-                .position(|free| free);
+            let mut oldest = self.used.iter_mut().take(BUFFERS_TRIED);
+            let free = oldest.position(|used| used.try_reclaim(ARENA_BYTES));
             let next = match free.and_then(|index| self.used.remove(index)) {
                 Some(buffer) => buffer,
                 None => BytesMut::with_capacity(ARENA_BYTES),
@@ -143,8 +141,8 @@ impl Intake {
         arena: &mut Arena,
         read: impl FnOnce(&mut BytesMut) -> io::Result<usize>,
     ) -> io::Result<Read> {
-        self.own = self.partial.len() > SMALL_BYTES || self.need > READ_BYTES;
-        let read = if self.own {
+        self.uses_own_buffer = self.partial.len() > SMALL_BYTES || self.need > READ_BYTES;
+        let read = if self.uses_own_buffer {
             self.move_to_pool(&mut arena.large);
             self.read_large(read)
         } else {
@@ -153,13 +151,13 @@ impl Intake {
         Self::outcome(read)
     }
 
-    /// Like [`Intake::read`], into a buffer of its own with room for so many bytes.
+    /// Like [`Intake::read`], but into this connection's own buffer, with room for `bytes` more.
     pub fn read_wide(
         &mut self,
         bytes: usize,
         read: impl FnOnce(&mut BytesMut) -> io::Result<usize>,
     ) -> io::Result<Read> {
-        self.own = true;
+        self.uses_own_buffer = true;
         self.partial.reserve(bytes);
         Self::outcome(self.read_large(read))
     }
@@ -184,7 +182,7 @@ impl Intake {
         self.partial.len()
     }
 
-    /// Bytes that the incomplete message has at least.
+    /// The minimum size of the incomplete message.
     pub fn need(&self) -> usize {
         self.need
     }
@@ -211,8 +209,8 @@ impl Intake {
         }
     }
 
-    /// Moves the start of a message to a buffer that has room for all of it. After that, further
-    /// frames let it grow as usual: copying it for each would take too long.
+    /// Moves the start of a message to a pooled buffer that has room for the announced bytes. For
+    /// further frames, the buffer grows as usual, because a copy for each would take too long.
     fn move_to_pool(&mut self, pool: &mut Pool) {
         let start = self.partial.len();
         let need = self.need;
@@ -241,8 +239,10 @@ impl Intake {
         if count == 0 {
             return Ok(Some(BytesMut::new()));
         }
-        let enough = self.partial.len() >= self.need;
-        Ok(enough.then(|| std::mem::take(&mut self.partial)))
+        if self.partial.len() < self.need {
+            return Ok(None);
+        }
+        Ok(Some(std::mem::take(&mut self.partial)))
     }
 
     /// The item at a position, after any skipped message.
@@ -255,17 +255,17 @@ impl Intake {
         excess: &mut Vec<Excess>,
     ) -> Result<Item, FrameError> {
         loop {
-            if let Some(passing) = &mut self.passing {
-                if let Some(item) = passing.next(data, at)? {
+            if let Some(skipping) = &mut self.skipping {
+                if let Some(item) = skipping.next(data, at)? {
                     return Ok(item);
                 }
-                self.passing = None;
+                self.skipping = None;
                 self.inner = 0;
             }
             match item_at(data, *at, limits) {
                 Err(limit) if self.lenient && limit != FrameError::BadFlags => {
                     excess.push(Excess::of(data, *at, limit, limits));
-                    self.passing = Some(Passing::new());
+                    self.skipping = Some(Skipping::new());
                 }
                 item => return item,
             }
@@ -321,7 +321,7 @@ impl Intake {
             }
         };
         self.need = need;
-        if at == 0 && self.own {
+        if at == 0 && self.uses_own_buffer {
             // A large message that is still incomplete stays in its buffer.
             scanned.chunk = Bytes::new();
             self.partial = data;

@@ -10,14 +10,14 @@ use crate::frames::{Span, frames};
 /// How many frames can be accessed. The longest command needs this many: the number of a request,
 /// the empty frame after it, the name of the command, at most four more frames, and the start of
 /// the rest.
-const MOST: usize = 8;
+const MAX_PARTS: usize = 8;
 
 /// A message, and the positions of its first frames.
 #[derive(Clone, Debug)]
 pub struct Parts<'a> {
     chunk: &'a Bytes,
     /// The start of each of the first frames, and the position of its body.
-    offsets: SmallVec<(usize, Range<usize>), MOST>,
+    offsets: SmallVec<(usize, Range<usize>), MAX_PARTS>,
     end: usize,
     count: u32,
 }
@@ -32,7 +32,9 @@ impl<'a> Parts<'a> {
             offsets: SmallVec::new(),
             count: span.frames,
         };
-        parts.offsets.extend(frames(chunk, span.range()).take(MOST));
+        parts
+            .offsets
+            .extend(frames(chunk, span.range()).take(MAX_PARTS));
         parts
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 
-/// A budget that covers what is in flight at full speed.
+/// A budget that covers the large messages that are in flight at full speed.
 pub const POOL_BYTES: usize = 32 << 20;
 
 /// A buffer that was not reused for this long leaves the pool.
@@ -78,9 +78,9 @@ impl Pool {
             .buffers
             .iter_mut()
             .enumerate()
-            .filter(|it| it.1.capacity == capacity)
+            .filter(|(_, kept)| kept.capacity == capacity)
             .take(TRIED);
-        let at = tried.find_map(|(at, it)| it.handle.try_reclaim(capacity).then_some(at))?;
+        let at = tried.find_map(|(at, kept)| kept.handle.try_reclaim(capacity).then_some(at))?;
         self.remove(at)
     }
 
@@ -97,7 +97,7 @@ impl Pool {
         Some(BytesMut::with_capacity(capacity))
     }
 
-    /// Lets go of the buffers that were not needed lately. Call it about every second.
+    /// Drops the buffers that were not needed lately. Call it about every second.
     pub fn expire(&mut self, now: Duration) {
         self.now = now;
         self.buffers
@@ -112,10 +112,10 @@ impl Pool {
     }
 }
 
-/// Rounds up by at most a sixteenth, which no budget counts. Similar messages then share buffers,
-/// and a read finds the start of the next one.
+/// Rounds a size up by at most a sixteenth, which no budget counts. Messages of similar sizes then
+/// share buffers, and a read has room for the start of the next message.
 fn capacity_for(bytes: usize) -> usize {
-    let step = 1 << bytes.max(16).ilog2() >> 4;
+    let step = (1 << bytes.max(16).ilog2()) / 16;
     (bytes / step).saturating_add(1).saturating_mul(step)
 }
 

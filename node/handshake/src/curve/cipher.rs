@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use salsabox::BoxKey;
 use zmesh_zmtp::frames::{COMMAND, LONG, MORE, header_bytes, put_header};
 
-use super::{CurveError, Prefix, TAG_BYTES, counted};
+use super::{CurveError, Prefix, TAG_BYTES, counter_nonce};
 
 const NAME: &[u8; 8] = b"\x07MESSAGE";
 const FROM_CLIENT: &Prefix = b"CurveZMQMESSAGEC";
@@ -56,8 +56,8 @@ impl Cipher {
         }
     }
 
-    /// One cipher to seal and one to open, which can work at the same time. Each must be used for
-    /// its direction only, or nonces would repeat.
+    /// Returns one cipher for sealing and one for opening, which can work at the same time. Each
+    /// must be used for its direction only, or nonces would repeat.
     pub fn split(self) -> (Self, Self) {
         let key = Arc::clone(&self.key);
         (Self { key, ..self }, self)
@@ -74,9 +74,11 @@ impl Cipher {
 
     /// Checks that the counter of a received nonce is greater than the last one.
     pub(super) fn note_count(&mut self, count: u64) -> Result<(), CurveError> {
-        let is_new = count > self.received;
-        self.received = self.received.max(count);
-        is_new.then_some(()).ok_or(CurveError::Frame)
+        if count <= self.received {
+            return Err(CurveError::Frame);
+        }
+        self.received = count;
+        Ok(())
     }
 
     /// Encrypts a frame, and appends it to `out`. `put` appends its body, which has this length.
@@ -97,7 +99,7 @@ impl Cipher {
     ///
     /// # Panics
     ///
-    /// If the frame is not the same, because its nonce would then be used for two.
+    /// If the frame differs, because its nonce would then be used for two frames.
     pub fn seal_again(
         &self,
         flags: u8,
@@ -139,7 +141,7 @@ impl Cipher {
         let (place, content) = out[tag..].split_at_mut(TAG_BYTES);
         let tag = self
             .key
-            .encrypt_detached(&counted(self.sends, count), content);
+            .encrypt_detached(&counter_nonce(self.sends, count), content);
         place.copy_from_slice(&tag);
         tag
     }
@@ -155,18 +157,18 @@ impl Cipher {
         let mut rest = &head[NAME.len()..];
         let count = super::take_count(&mut rest)?;
         let tag: &[u8; TAG_BYTES] = super::take(&mut rest)?;
-        let nonce = counted(self.receives, count);
+        let nonce = counter_nonce(self.receives, count);
         let opened = self.key.decrypt_detached(&nonce, content, tag);
         opened.map_err(|_| CurveError::Frame)?;
         self.note_count(count)?;
 
-        let more = if content[0] & BOXED_MORE != 0 {
-            MORE
-        } else {
-            0
-        };
-        let command = content[0] & BOXED_COMMAND != 0;
-        let flags = more | if command { COMMAND } else { 0 };
+        let mut flags = 0;
+        if content[0] & BOXED_MORE != 0 {
+            flags |= MORE;
+        }
+        if content[0] & BOXED_COMMAND != 0 {
+            flags |= COMMAND;
+        }
         let length = frame.len() - OVERHEAD_BYTES;
         let start = OVERHEAD_BYTES - header_bytes(length);
         match u8::try_from(length) {

@@ -2,8 +2,8 @@
 
 use super::cipher::Cipher;
 use super::{
-    CurveError, HELLO, INITIATE, READY, counted, open_box, put_box, random, shared, take,
-    take_count, take_name,
+    CurveError, HELLO, INITIATE, READY, counter_nonce, open_box, put_box, random_nonce, shared_key,
+    take, take_count, take_name,
 };
 use crate::keys::{KeyPair, PublicKey};
 
@@ -24,8 +24,8 @@ pub fn hello(client: KeyPair, server: PublicKey) -> Result<(Greeted, Vec<u8>), C
     hello.extend_from_slice(&[0; 72]);
     hello.extend_from_slice(&own.public.0);
     hello.extend_from_slice(&1u64.to_be_bytes());
-    let key = shared(&own, &server).ok_or(CurveError::ServerKey)?;
-    put_box(&mut hello, &key, &counted(HELLO, 1), &[0; 64]);
+    let key = shared_key(&own, &server).ok_or(CurveError::ServerKey)?;
+    put_box(&mut hello, &key, &counter_nonce(HELLO, 1), &[0; 64]);
     let greeted = Greeted {
         client,
         server,
@@ -45,8 +45,8 @@ impl Greeted {
         let mut rest = welcome;
         take_name(&mut rest, b"\x07WELCOME")?;
         let tail = *take(&mut rest)?;
-        let key = shared(&self.own, &self.server).ok_or(CurveError::ServerKey)?;
-        let content = open_box(&key, &random(b"WELCOME-", &tail), rest);
+        let key = shared_key(&self.own, &self.server).ok_or(CurveError::ServerKey)?;
+        let content = open_box(&key, &random_nonce(b"WELCOME-", &tail), rest);
         let content = content.ok_or(CurveError::ServerKey)?;
         let mut rest = &content[..];
         let transient = PublicKey(*take(&mut rest)?);
@@ -56,15 +56,20 @@ impl Greeted {
         let tail: [u8; 16] = crate::random_bytes();
         content.extend_from_slice(&tail);
         let vouched = [self.own.public.0, self.server.0].concat();
-        let key = shared(&self.client, &transient).ok_or(CurveError::Malformed)?;
-        put_box(&mut content, &key, &random(b"VOUCH---", &tail), &vouched);
+        let key = shared_key(&self.client, &transient).ok_or(CurveError::Malformed)?;
+        put_box(
+            &mut content,
+            &key,
+            &random_nonce(b"VOUCH---", &tail),
+            &vouched,
+        );
         content.extend_from_slice(metadata);
 
         let mut initiate = b"\x08INITIATE".to_vec();
         initiate.extend_from_slice(cookie);
         initiate.extend_from_slice(&2u64.to_be_bytes());
-        let key = shared(&self.own, &transient).ok_or(CurveError::Malformed)?;
-        put_box(&mut initiate, &key, &counted(INITIATE, 2), &content);
+        let key = shared_key(&self.own, &transient).ok_or(CurveError::Malformed)?;
+        put_box(&mut initiate, &key, &counter_nonce(INITIATE, 2), &content);
         Ok((Cipher::of_client(key, 2), initiate))
     }
 }
@@ -75,7 +80,7 @@ pub fn ready(cipher: &mut Cipher, ready: &[u8]) -> Result<Vec<u8>, CurveError> {
     let mut rest = ready;
     take_name(&mut rest, b"\x05READY")?;
     let count = take_count(&mut rest)?;
-    let metadata = open_box(cipher.key(), &counted(READY, count), rest);
+    let metadata = open_box(cipher.key(), &counter_nonce(READY, count), rest);
     let metadata = metadata.ok_or(CurveError::Malformed)?;
     cipher.note_count(count)?;
     Ok(metadata)

@@ -14,9 +14,9 @@ pub struct Opener {
     cipher: Cipher,
     /// Received bytes that are still encrypted.
     pub incoming: BytesMut,
-    /// Decrypted frames, which come before them.
+    /// Decrypted frames, which precede the bytes in `incoming`.
     pub open: BytesMut,
-    /// An error after these frames.
+    /// An error that follows the frames in `open`.
     pub failed: Option<io::Error>,
 }
 
@@ -49,29 +49,29 @@ impl Opener {
         !self.open.is_empty() || self.failed.is_some()
     }
 
-    /// Length of the frame at a position with its header, or 0 if the header is incomplete. Its
-    /// content may have `most` bytes.
-    pub fn need(&self, at: usize, most: usize) -> io::Result<usize> {
+    /// The length of the frame at a position, including its header, or 0 if the header is
+    /// incomplete. Fails if the frame's content is longer than `max_bytes`.
+    pub fn need(&self, at: usize, max_bytes: usize) -> io::Result<usize> {
         let Some(frame) = frame_at(&self.incoming, at) else {
             return Ok(0);
         };
-        let most = (most + OVERHEAD_BYTES).max(MAX_COMMAND_BYTES as usize);
+        let max_bytes = (max_bytes + OVERHEAD_BYTES).max(MAX_COMMAND_BYTES as usize);
         // Some implementations mark encrypted frames as commands.
         if frame.flags & !(LONG | COMMAND) != 0 {
-            return Err(broken(FrameError::BadFlags));
+            return Err(invalid_data(FrameError::BadFlags));
         }
-        if frame.length > most as u64 {
-            return Err(broken(FrameError::TooLarge));
+        if frame.length > max_bytes as u64 {
+            return Err(invalid_data(FrameError::TooLarge));
         }
         Ok(frame.header + frame.length as usize)
     }
 
-    /// Decrypts all complete frames. Earlier ones must have been taken.
-    pub fn open_all(&mut self, most: usize) {
+    /// Decrypts all complete frames. The caller must have taken all frames from `open`.
+    pub fn open_all(&mut self, max_bytes: usize) {
         let mut at = 0;
         let mut open = 0..0;
         loop {
-            let frame = match self.open_at(at, most) {
+            let frame = match self.open_at(at, max_bytes) {
                 Ok(Some(frame)) => frame,
                 result => {
                     self.failed = result.err();
@@ -95,18 +95,18 @@ impl Opener {
     }
 
     /// Decrypts the frame at a position if it is complete. Returns where its content is.
-    fn open_at(&mut self, at: usize, most: usize) -> io::Result<Option<Range<usize>>> {
-        let end = at + self.need(at, most)?;
-        let frame = frame_at(&self.incoming, at).filter(|_| end <= self.incoming.len());
-        let Some(body) = frame.map(|frame| at + frame.header) else {
-            return Ok(None);
+    fn open_at(&mut self, at: usize, max_bytes: usize) -> io::Result<Option<Range<usize>>> {
+        let end = at + self.need(at, max_bytes)?;
+        let body = match frame_at(&self.incoming, at) {
+            Some(frame) if end <= self.incoming.len() => at + frame.header,
+            _ => return Ok(None),
         };
         let start = self.cipher.open(&mut self.incoming[body..end]);
-        Ok(Some(body + start.map_err(broken)?..end))
+        Ok(Some(body + start.map_err(invalid_data)?..end))
     }
 }
 
 /// An error that ends the connection.
-fn broken(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+fn invalid_data(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }

@@ -4,8 +4,8 @@ use salsabox::SecretBox;
 
 use super::cipher::Cipher;
 use super::{
-    CurveError, HELLO, INITIATE, READY, counted, open_box, put_box, random, shared, take,
-    take_count, take_name,
+    CurveError, HELLO, INITIATE, READY, counter_nonce, open_box, put_box, random_nonce, shared_key,
+    take, take_count, take_name,
 };
 use crate::keys::{KeyPair, PublicKey};
 
@@ -51,10 +51,10 @@ pub fn welcome(keys: &[KeyPair], hello: &[u8]) -> Result<(Welcomed, Vec<u8>), Cu
     take::<72>(&mut rest)?;
     let client = PublicKey(*take(&mut rest)?);
     let received = take_count(&mut rest)?;
-    let nonce = counted(HELLO, received);
+    let nonce = counter_nonce(HELLO, received);
     // Only the right key opens the box.
     let opens = |key: &&KeyPair| {
-        let content = shared(key, &client).and_then(|it| open_box(&it, &nonce, rest));
+        let content = shared_key(key, &client).and_then(|it| open_box(&it, &nonce, rest));
         content.is_some_and(|content| content == [0; 64])
     };
     let server = keys
@@ -71,8 +71,13 @@ pub fn welcome(keys: &[KeyPair], hello: &[u8]) -> Result<(Welcomed, Vec<u8>), Cu
     let tail: [u8; 16] = crate::random_bytes();
     let mut welcome = b"\x07WELCOME".to_vec();
     welcome.extend_from_slice(&tail);
-    let key = shared(&server, &client).ok_or(CurveError::Malformed)?;
-    put_box(&mut welcome, &key, &random(b"WELCOME-", &tail), &content);
+    let key = shared_key(&server, &client).ok_or(CurveError::Malformed)?;
+    put_box(
+        &mut welcome,
+        &key,
+        &random_nonce(b"WELCOME-", &tail),
+        &content,
+    );
 
     let welcomed = Welcomed {
         server,
@@ -94,7 +99,7 @@ fn cookie(own: &KeyPair, client: &PublicKey) -> [u8; COOKIE_BYTES] {
     cookie[32..64].copy_from_slice(&client.0);
     cookie[64..].copy_from_slice(&own.public.0);
     let key = SecretBox::new(crate::random_bytes());
-    let tag = key.encrypt_detached(&random(b"COOKIE--", &tail), &mut cookie[32..]);
+    let tag = key.encrypt_detached(&random_nonce(b"COOKIE--", &tail), &mut cookie[32..]);
     cookie[16..32].copy_from_slice(&tag);
     cookie
 }
@@ -109,8 +114,8 @@ impl Welcomed {
         }
 
         let count = take_count(&mut rest)?;
-        let key = shared(&self.own, &self.client).ok_or(CurveError::Malformed)?;
-        let content = open_box(&key, &counted(INITIATE, count), rest);
+        let key = shared_key(&self.own, &self.client).ok_or(CurveError::Malformed)?;
+        let content = open_box(&key, &counter_nonce(INITIATE, count), rest);
         let content = content.ok_or(CurveError::Malformed)?;
         let mut rest = &content[..];
         let client = PublicKey(*take(&mut rest)?);
@@ -118,10 +123,10 @@ impl Welcomed {
         let vouch: &[u8; 80] = take(&mut rest)?;
         // With its permanent key, the client vouches for its transient key. The vouch names the
         // server, so that the server cannot use it to impersonate the client elsewhere.
-        let vouched = shared(&self.own, &client)
-            .and_then(|key| open_box(&key, &random(b"VOUCH---", &tail), vouch));
+        let vouched = shared_key(&self.own, &client)
+            .and_then(|key| open_box(&key, &random_nonce(b"VOUCH---", &tail), vouch));
         let expected = [self.client.0, self.server.public.0].concat();
-        if vouched.is_none_or(|vouched| vouched != expected) {
+        if vouched != Some(expected) {
             return Err(CurveError::Vouch);
         }
 
@@ -141,7 +146,12 @@ pub fn ready(cipher: &mut Cipher, metadata: &[u8]) -> Vec<u8> {
     let count = cipher.next_count();
     let mut ready = b"\x05READY".to_vec();
     ready.extend_from_slice(&count.to_be_bytes());
-    put_box(&mut ready, cipher.key(), &counted(READY, count), metadata);
+    put_box(
+        &mut ready,
+        cipher.key(),
+        &counter_nonce(READY, count),
+        metadata,
+    );
     ready
 }
 
@@ -183,7 +193,7 @@ mod tests {
         hello.extend_from_slice(&1u64.to_be_bytes());
         let key = SecretBox::new(hsalsa20(&shared_secret, &[0; 16]));
         let mut content = [0; 64];
-        hello.extend_from_slice(&key.encrypt_detached(&counted(HELLO, 1), &mut content));
+        hello.extend_from_slice(&key.encrypt_detached(&counter_nonce(HELLO, 1), &mut content));
         hello.extend_from_slice(&content);
         hello
     }

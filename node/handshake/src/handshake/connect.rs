@@ -5,8 +5,8 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::{
-    HandshakeError, Keys, Properties, Remote, command, null, read_command, read_greeting, refusal,
-    socket_type_of, with,
+    HandshakeError, Keys, Properties, Remote, check_refusal, command, null, read_command,
+    read_greeting, socket_type_of, with_properties,
 };
 use crate::curve::cipher::Cipher;
 use crate::curve::client;
@@ -52,7 +52,7 @@ pub async fn connect_with<'a>(
     security: impl Into<Security<'a>>,
 ) -> Result<Connected, HandshakeError> {
     let security = security.into();
-    let own = with(metadata(own, None), properties);
+    let own = with_properties(metadata(own, None), properties);
     let key = match &security {
         Security::Curve(keys) => Some(keys.server),
         Security::Null | Security::Plain(_) => None,
@@ -101,7 +101,7 @@ async fn open(
     security: Security<'_>,
 ) -> Result<Opened, HandshakeError> {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-    let (mechanism, mut likely) = match &security {
+    let (mechanism, mut likely_cause) = match &security {
         Security::Null => (
             Mechanism::Null,
             "its mesh has a key, which this side needs, too",
@@ -113,7 +113,8 @@ async fn open(
     let opened = async {
         stream.write_all(&greeting(mechanism)).await?;
         let greeting = read_greeting(stream).await?;
-        if check_greeting(&greeting)?.1 != mechanism {
+        let (_, remote_mechanism) = check_greeting(&greeting)?;
+        if remote_mechanism != mechanism {
             return Err(HandshakeError::Encryption);
         }
 
@@ -136,14 +137,14 @@ async fn open(
         };
 
         let (greeted, hello) = client::hello(own, server)?;
-        likely = "its public key differs from the one that this side uses";
+        likely_cause = "its public key differs from the one that this side uses";
         stream.write_all(&command(&hello)).await?;
         let welcome = read_command(stream).await?;
         let (mut cipher, initiate) = greeted.initiate(&welcome, metadata)?;
-        likely = "it does not accept the key of this side";
+        likely_cause = "it does not accept the key of this side";
         stream.write_all(&command(&initiate)).await?;
 
-        let ready = refusal(read_command(stream).await?)?;
+        let ready = check_refusal(read_command(stream).await?)?;
         let metadata = client::ready(&mut cipher, &ready)?;
         Ok(Opened {
             greeting,
@@ -157,7 +158,7 @@ async fn open(
         Err(HandshakeError::Io(error))
             if matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) =>
         {
-            Err(HandshakeError::Closed(likely))
+            Err(HandshakeError::Closed(likely_cause))
         }
         result => result,
     }
@@ -174,7 +175,7 @@ async fn log_in(
         hello.extend_from_slice(text.as_bytes());
     }
     stream.write_all(&command(&hello)).await?;
-    let welcome = refusal(read_command(stream).await?)?;
+    let welcome = check_refusal(read_command(stream).await?)?;
     match &welcome[..] {
         b"\x07WELCOME" => Ok(()),
         // libzmq garbles the name of this ERROR command.
