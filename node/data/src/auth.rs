@@ -126,13 +126,12 @@ impl Guard {
             self.settings.plain_clients,
             None | Some(PlainClients::Refuse)
         );
-        match (
-            self.is_closed(),
-            refuses_plain && !self.settings.plain_nodes,
-        ) {
-            (false, _) => "off",
-            (true, false) => "optional",
-            (true, true) => "required",
+        if !self.is_closed() {
+            "off"
+        } else if refuses_plain && !self.settings.plain_nodes {
+            "required"
+        } else {
+            "optional"
         }
     }
 
@@ -160,16 +159,19 @@ impl Guard {
             return None;
         }
         let name = key.and_then(|key| self.client_name(key));
-        let own = name.and_then(|name| self.rules.get(name));
-        own.cloned().or_else(|| {
-            let any = self.rules.get(ANY_CLIENT)?;
-            // Each name has its own share of the limits, and its own message ids.
-            Some(name.map_or(Arc::clone(any), |name| {
-                let name = name.into();
-                let any = ClientRule::clone(any);
-                Arc::new(ClientRule { name, ..any })
-            }))
-        })
+        let Some(name) = name else {
+            return self.rules.get(ANY_CLIENT).cloned();
+        };
+        if let Some(own) = self.rules.get(name) {
+            return Some(Arc::clone(own));
+        }
+
+        // Each name has its own share of the limits, and its own message ids.
+        let any = ClientRule::clone(self.rules.get(ANY_CLIENT)?);
+        Some(Arc::new(ClientRule {
+            name: name.into(),
+            ..any
+        }))
     }
 
     pub(crate) fn has_rule(&self, name: &str) -> bool {
@@ -251,7 +253,7 @@ impl Guard {
     /// some nodes have the key and others do not. So attempts with and without keys alternate, and
     /// `plain` says which is next.
     pub fn next_keys(&self, plain: &mut bool) -> Option<Keys> {
-        let keys = self.to_nodes().filter(|_| !*plain);
+        let keys = if *plain { None } else { self.to_nodes() };
         *plain = keys.is_some() && self.takes_plain_nodes();
         keys
     }

@@ -66,7 +66,7 @@ pub(crate) use self::handle::Query;
 pub use self::http::{
     HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpReceiver, HttpSender, http_channel,
 };
-pub(crate) use self::incomplete::{Hold, Incomplete};
+pub(crate) use self::incomplete::{Incomplete, Reservation};
 pub use self::permits::HttpPermit;
 pub use self::settings::frame_limits;
 pub use self::signals::{Losses, Wildcard};
@@ -95,9 +95,9 @@ const HOPS: usize = 1024;
 const LOG_AGAIN: Time = Time::from_secs(10);
 
 /// `HTTP_PERMITS` HTTP connections are accepted beyond `max-connections`, so that a full node can
-/// still be observed. Up to `MOST_EXCESS` connections may wait to show whether they are HTTP.
+/// still be observed. Up to `MAX_EXCESS` connections may wait to show whether they are HTTP.
 pub const HTTP_PERMITS: usize = 64;
-const MOST_EXCESS: usize = 512;
+const MAX_EXCESS: usize = 512;
 
 /// The state that the driver shares with the task of one connection.
 #[derive(Debug, Default)]
@@ -121,6 +121,15 @@ pub struct Handle {
     pub(crate) refused: Cell<Option<CloseReason>>,
     /// The key that the peer of an encrypted link has proved to own.
     pub(crate) key: Cell<Option<PublicKey>>,
+}
+
+impl Handle {
+    /// Makes the connection's task close the connection for this reason.
+    pub(crate) fn close(&self, reason: CloseReason) {
+        self.refused.set(Some(reason));
+        self.closing.set(true);
+        self.wake.notify_one();
+    }
 }
 
 /// The phase of a node's life.
@@ -182,7 +191,7 @@ pub struct Driver {
     pub(crate) arena: RefCell<Arena>,
     /// Bytes that were read ahead from paused clients, and their limit.
     pub(crate) ahead: Cell<usize>,
-    pub(crate) most_ahead: usize,
+    pub(crate) max_ahead: usize,
     pub(crate) incomplete: Incomplete,
     pub(crate) sealed: SealedBudget,
     pub clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
@@ -217,7 +226,7 @@ pub struct Driver {
     /// appears.
     alarm: Cell<Time>,
     pub(crate) due: Notify,
-    /// See [`Driver::ring_second`].
+    /// See [`Driver::tick_second`].
     pub(crate) second: Notify,
     /// When each reason for a closed connection was last logged.
     logged_at: RefCell<HashMap<&'static str, Time>>,
@@ -276,7 +285,7 @@ impl Driver {
             phase_sender: handles.phase,
             arena: RefCell::new(Arena::with_pool(Pool::new(config.fitted(POOL_BYTES, 128)))),
             ahead: Cell::default(),
-            most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
+            max_ahead: config.fitted(settings::AHEAD_BYTES, 32),
             incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
             sealed: SealedBudget::new(config.fitted(settings::SEALED_BYTES, 16)),
             clients: RefCell::default(),
@@ -296,7 +305,7 @@ impl Driver {
             http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
             idle_connections: Arc::default(),
             pending: Pending::new(config.limits.max_connections / 2),
-            excess: Pending::new(MOST_EXCESS),
+            excess: Pending::new(MAX_EXCESS),
             draining: DrainState::default(),
             compression: Cell::new(config.link_compression),
             links: RefCell::default(),
@@ -408,15 +417,18 @@ impl Driver {
             .collect()
     }
 
-    fn wake_client(&self, id: ClientId, close: bool) {
+    fn wake_client(&self, id: ClientId) {
         self.woken_clients.set(self.woken_clients.get() + 1);
         if let Some(client) = self.clients.borrow().get(&id) {
-            client
-                .handle
-                .closing
-                .set(client.handle.closing.get() || close);
             client.handle.wake.notify_one();
         }
+    }
+
+    fn close_client(&self, id: ClientId) {
+        if let Some(client) = self.clients.borrow().get(&id) {
+            client.handle.closing.set(true);
+        }
+        self.wake_client(id);
     }
 
     /// An id for a new client.

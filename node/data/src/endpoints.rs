@@ -50,17 +50,15 @@ type Ended = watch::Receiver<()>;
 
 /// All endpoints in the settings, including the short forms `rep-port` and `pull-port`.
 pub fn wanted(config: &NodeConfig) -> Vec<Wanted> {
-    config
-        .endpoints
-        .iter()
-        .cloned()
-        .map(|it| (it, false))
-        .chain(config.worker_ports().map(|it| (it, true)))
-        .map(|(endpoint, is_short_form)| Wanted {
-            endpoint,
-            is_short_form,
-        })
-        .collect()
+    let endpoints = config.endpoints.iter().map(|endpoint| Wanted {
+        endpoint: endpoint.clone(),
+        is_short_form: false,
+    });
+    let short_forms = config.worker_ports().map(|endpoint| Wanted {
+        endpoint,
+        is_short_form: true,
+    });
+    endpoints.chain(short_forms).collect()
 }
 
 /// Starts and removes endpoints as the settings change. `bound` holds the listeners that are
@@ -87,8 +85,8 @@ pub(crate) async fn follow(
             let listener = listeners.next().flatten();
             let former = removed
                 .iter()
-                .filter(|it| it.0 == wanted.endpoint.address)
-                .map(|it| it.1.clone())
+                .filter(|(address, _)| *address == wanted.endpoint.address)
+                .map(|(_, ended)| ended.clone())
                 .collect();
             running
                 .push(staying.unwrap_or_else(|| Running::start(&driver, wanted, listener, former)));

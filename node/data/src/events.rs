@@ -89,9 +89,9 @@ impl Events {
     }
 
     /// The latest events, oldest first.
-    pub fn latest(&self, most: usize) -> Vec<Event> {
+    pub fn latest(&self, max_events: usize) -> Vec<Event> {
         let latest = self.lock();
-        let surplus = latest.events.len().saturating_sub(most);
+        let surplus = latest.events.len().saturating_sub(max_events);
         latest.events.iter().skip(surplus).cloned().collect()
     }
 

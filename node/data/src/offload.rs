@@ -3,7 +3,7 @@
 //! A connection lends its state to one of these threads for one batch, and then gets it back. So
 //! batches stay in order, and each connection has at most one waiting batch per direction.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::task::{Context, Poll};
 use std::thread;
@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 pub(crate) const WORTHWHILE_BYTES: usize = 8 << 10;
 
 /// More threads than this would be idle, because the data thread could not supply enough work.
-const MOST_THREADS: usize = 8;
+const MAX_THREADS: usize = 8;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -23,7 +23,7 @@ static JOBS: LazyLock<Sender<Job>> = LazyLock::new(|| {
     let (sender, receiver) = channel();
     let receiver = Arc::new(Mutex::new(receiver));
     let processors = thread::available_parallelism().map_or(1, usize::from);
-    for _ in 0..processors.min(MOST_THREADS) {
+    for _ in 0..processors.min(MAX_THREADS) {
         let receiver = Arc::clone(&receiver);
         let builder = thread::Builder::new().name("offload".into());
         if let Err(error) = builder.spawn(move || work(&receiver)) {
@@ -87,8 +87,9 @@ impl<T: Send + 'static> Lendable<T> {
             // The send fails if the connection has ended meanwhile.
             let _ = sender.send(state);
         };
-        if let Err(without_threads) = JOBS.send(Box::new(job)) {
-            without_threads.0();
+        if let Err(SendError(job)) = JOBS.send(Box::new(job)) {
+            // No thread could start, so the job runs here.
+            job();
         }
     }
 

@@ -9,15 +9,31 @@ use zmesh_core::settings::Right;
 
 use crate::zmtp::CloseReason;
 
+/// How many refusals of one kind, within what time, make a finding.
+#[derive(Clone, Copy)]
+struct Threshold {
+    count: usize,
+    within: Duration,
+}
+
 /// The threshold for refusals that count only if they repeat. A refused ZeroMQ socket tries again
 /// about once a second, whereas a mistyped command fails only once.
-const REPEATED: (usize, Duration) = (5, Duration::from_secs(30));
+const REPEATED: Threshold = Threshold {
+    count: 5,
+    within: Duration::from_secs(30),
+};
 
 /// The threshold for a refusal that is never repeated. libzmq gives up at the first error message,
 /// so its program silently stays disconnected.
-const FINAL: (usize, Duration) = (1, Duration::from_secs(90));
+const FINAL: Threshold = Threshold {
+    count: 1,
+    within: Duration::from_secs(90),
+};
 
-const SINGLE: (usize, Duration) = (1, Duration::from_secs(30));
+const SINGLE: Threshold = Threshold {
+    count: 1,
+    within: Duration::from_secs(30),
+};
 
 /// The most subscriber names for which replaced connections are counted.
 const MAX_NAMES: usize = 1000;
@@ -67,7 +83,7 @@ impl Refusals {
     }
 
     pub fn note(&self, refusal: Refusal, now: Instant) {
-        let key = match &refusal {
+        let (kind, detail) = match &refusal {
             Refusal::Closed(reason, _) => (0, reason.name()),
             Refusal::Denied(right, _) => (1, right.name()),
             Refusal::Password(_) => (2, ""),
@@ -77,10 +93,12 @@ impl Refusals {
             Refusal::Replaced(name, _) => (4, name.as_str()),
         };
 
-        let key = (key.0, key.1.to_owned());
+        let key = (kind, detail.to_owned());
         let mut all = self.lock();
         if matches!(refusal, Refusal::Replaced(..)) && all.len() >= MAX_NAMES {
-            all.retain(|_, it| now.saturating_duration_since(it.times[0]) < threshold(&it.last).1);
+            all.retain(|_, recent| {
+                now.saturating_duration_since(recent.times[0]) < threshold(&recent.last).within
+            });
             if all.len() >= MAX_NAMES && !all.contains_key(&key) {
                 return;
             }
@@ -88,7 +106,7 @@ impl Refusals {
 
         let mut times = all.remove(&key).map(|it| it.times).unwrap_or_default();
         times.push_front(now);
-        times.truncate(threshold(&refusal).0);
+        times.truncate(threshold(&refusal).count);
         let last = refusal;
         all.insert(key, Recent { last, times });
     }
@@ -96,7 +114,7 @@ impl Refusals {
     /// The last refusal of each kind and reason that is frequent enough.
     pub fn current(&self, now: Instant) -> Vec<Refusal> {
         let is_current = |recent: &&Recent| {
-            let (count, within) = threshold(&recent.last);
+            let Threshold { count, within } = threshold(&recent.last);
             let first = recent.times.get(count - 1);
             first.is_some_and(|at| now.saturating_duration_since(*at) < within)
         };
@@ -112,8 +130,7 @@ impl Refusals {
     }
 }
 
-/// How many refusals of this kind, within what time, make a finding.
-fn threshold(refusal: &Refusal) -> (usize, Duration) {
+fn threshold(refusal: &Refusal) -> Threshold {
     match refusal {
         Refusal::Closed(CloseReason::UnsupportedSocketType, _) => FINAL,
         Refusal::Closed(..) | Refusal::Password(_) | Refusal::Replaced(..) => REPEATED,
@@ -132,8 +149,8 @@ mod tests {
         (0..MAX_NAMES + 5).for_each(|it| replace(it.to_string(), start));
         assert!(refusals.current(start).is_empty());
         assert_eq!(refusals.lock().len(), MAX_NAMES);
-        let later = start + REPEATED.1;
-        (0..REPEATED.0).for_each(|_| replace("desk".into(), later));
+        let later = start + REPEATED.within;
+        (0..REPEATED.count).for_each(|_| replace("desk".into(), later));
         assert_eq!(refusals.current(later).len(), 1);
     }
 

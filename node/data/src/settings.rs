@@ -292,10 +292,10 @@ impl NodeConfig {
         check_endpoints(self)?;
         tunnels::check_tunnels(self)?;
 
-        let last = self.gossip_port.is_some() && self.link_port.is_some();
+        let has_explicit_ports = self.gossip_port.is_some() && self.link_port.is_some();
         require(
             "port",
-            last || self.port <= u16::MAX - 2,
+            has_explicit_ports || self.port <= u16::MAX - 2,
             "at most 65533: two more follow it",
         )
     }

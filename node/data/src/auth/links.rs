@@ -65,19 +65,23 @@ impl LinkTls {
             keys: keys.collect(),
             provider: Arc::clone(&provider),
         });
-        let own = || Some(Arc::clone(&members.keys.first()?.1));
+        let (_, own_key) = members.keys.first()?;
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")
             .dangerous()
             .with_custom_certificate_verifier(members.clone())
-            .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(own()?)));
+            .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(
+                own_key.clone(),
+            )));
 
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")
             .with_client_cert_verifier(members.clone())
-            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(own()?)));
+            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(
+                own_key.clone(),
+            )));
 
         // A resumed session would prove a key that may have been removed since.
         client.resumption = Resumption::disabled();

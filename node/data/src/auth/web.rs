@@ -63,7 +63,8 @@ impl Guard {
         let mut listed = self.settings.http_origins.iter();
         // Ignore `*` while the API has no password, because it would open the API to every web
         // page.
-        listed.any(|it| it == "*" && !self.takes_plain_nodes() || it.eq_ignore_ascii_case(origin))
+        let allows_wildcard = !self.takes_plain_nodes();
+        listed.any(|it| (allows_wildcard && it == "*") || it.eq_ignore_ascii_case(origin))
     }
 
     pub fn tls(&self) -> Option<&Tls> {

@@ -33,8 +33,8 @@ pub(super) struct Export {
     topic: Option<Vec<u8>>,
     allowed: Vec<Vec<u8>>,
     /// The program's subscriptions, and their total size.
-    asked: BTreeSet<Vec<u8>>,
-    asked_bytes: usize,
+    requested: BTreeSet<Vec<u8>>,
+    requested_bytes: usize,
     /// The allowed parts of the program's subscriptions, each with the number of subscriptions that
     /// include it.
     active: BTreeMap<Vec<u8>, u32>,
@@ -53,8 +53,12 @@ impl Import {
             (frame, name.len())
         });
         let prefixes = endpoint.prefixes.clone();
-        let changes = first.is_some() || !prefixes.is_empty();
-        (sends && changes).then_some(Self { first, prefixes })
+        let needs_translation = first.is_some() || !prefixes.is_empty();
+        if sends && needs_translation {
+            Some(Self { first, prefixes })
+        } else {
+            None
+        }
     }
 
     /// Translates messages. Returns the buffer that `spans` refer to afterwards.
@@ -95,20 +99,24 @@ impl Import {
 impl Export {
     /// Returns `None` if the program's subscriptions and messages need no translation.
     pub(super) fn of(endpoint: &Endpoint) -> Option<Self> {
-        let changes = endpoint.topic.is_some() || !endpoint.prefixes.is_empty();
+        let needs_translation = endpoint.topic.is_some() || !endpoint.prefixes.is_empty();
+        if endpoint.pattern()? != SocketType::Sub || !needs_translation {
+            return None;
+        }
+
         let allowed = endpoint.program_prefixes().into_iter();
-        (endpoint.pattern()? == SocketType::Sub && changes).then(|| Self {
+        Some(Self {
             topic: endpoint.topic.clone().map(String::into_bytes),
             allowed: allowed.map(Vec::from).collect(),
-            asked: BTreeSet::new(),
-            asked_bytes: 0,
+            requested: BTreeSet::new(),
+            requested_bytes: 0,
             active: BTreeMap::new(),
             longest: 0,
             former: FormerPrefixes::default(),
         })
     }
 
-    pub(super) fn after(self, former: FormerPrefixes) -> Self {
+    pub(super) fn with_former(self, former: FormerPrefixes) -> Self {
         Self { former, ..self }
     }
 
@@ -123,18 +131,20 @@ impl Export {
     pub(super) fn subscribe(
         &mut self,
         prefix: &[u8],
-        most: usize,
+        max_subscriptions: usize,
     ) -> Result<Vec<Vec<u8>>, SubscribeError> {
-        if self.asked.contains(prefix) {
+        if self.requested.contains(prefix) {
             return Ok(Vec::new());
         } else if prefix.len() > MAX_PREFIX_BYTES {
             return Err(SubscribeError::TooLong);
-        } else if self.asked.len() >= most || self.asked_bytes >= MOST_PREFIX_BYTES {
+        } else if self.requested.len() >= max_subscriptions
+            || self.requested_bytes >= MOST_PREFIX_BYTES
+        {
             return Err(SubscribeError::TooMany);
         }
 
-        self.asked.insert(prefix.into());
-        self.asked_bytes += prefix.len();
+        self.requested.insert(prefix.into());
+        self.requested_bytes += prefix.len();
         let was_empty = self.active.is_empty();
         let mut new = self.narrowed(prefix);
         new.retain(|part| {
@@ -148,10 +158,10 @@ impl Export {
 
     /// Removes a subscription of the program. Returns the subscriptions to cancel in the mesh.
     pub(super) fn unsubscribe(&mut self, prefix: &[u8]) -> Vec<Vec<u8>> {
-        if !self.asked.remove(prefix) {
+        if !self.requested.remove(prefix) {
             return Vec::new();
         }
-        self.asked_bytes -= prefix.len();
+        self.requested_bytes -= prefix.len();
         let mut gone = self.narrowed(prefix);
         gone.retain(|part| match self.active.get_mut(part) {
             Some(count @ 2..) => {
@@ -174,13 +184,13 @@ impl Export {
     }
 
     /// The parts of a subscription that lie within the endpoint's prefixes.
-    fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
-        if self.allowed.iter().any(|it| asked.starts_with(it)) {
-            return vec![asked.into()];
+    fn narrowed(&self, requested: &[u8]) -> Vec<Vec<u8>> {
+        if self.allowed.iter().any(|it| requested.starts_with(it)) {
+            return vec![requested.into()];
         }
         self.allowed
             .iter()
-            .filter(|it| it.starts_with(asked))
+            .filter(|it| it.starts_with(requested))
             .cloned()
             .collect()
     }
@@ -196,10 +206,9 @@ impl Export {
         while let Ok(Item::Message(span)) = item_at(messages, at, WIDEST) {
             at = span.end as usize;
             let rest = span.topic_end as usize..at;
-            if !self
-                .own_topic(messages, &span)
-                .is_some_and(|it| self.is_subscribed(it))
-            {
+            let topic = self.program_topic(messages, &span);
+            let is_wanted = topic.is_some_and(|it| self.is_subscribed(it));
+            if !is_wanted {
                 continue;
             }
             if rest.len() < COPIED_BYTES {
@@ -217,7 +226,7 @@ impl Export {
         let (Some(_), Ok(Item::Message(span))) = (&self.topic, item_at(message, 0, WIDEST)) else {
             return Interest::Wanted;
         };
-        match self.own_topic(message, &span) {
+        match self.program_topic(message, &span) {
             Some(topic) if self.is_subscribed(topic) => Interest::Wanted,
             Some(topic) if self.former.may_cover(topic) => Interest::Expected,
             _ => Interest::Unwanted,
@@ -225,9 +234,12 @@ impl Export {
     }
 
     /// The first frame that the program would get, if the message has the endpoint's topic.
-    fn own_topic<'a>(&self, messages: &'a [u8], span: &Span) -> Option<&'a [u8]> {
+    fn program_topic<'a>(&self, messages: &'a [u8], span: &Span) -> Option<&'a [u8]> {
         let (_, body) = frames(messages, span.topic_end as usize..span.end as usize).next()?;
-        (self.topic.as_deref() == Some(span.topic(messages))).then(|| &messages[body])
+        if self.topic.as_deref() != Some(span.topic(messages)) {
+            return None;
+        }
+        Some(&messages[body])
     }
 
     fn is_subscribed(&self, first: &[u8]) -> bool {
@@ -308,7 +320,7 @@ mod tests {
     fn only_former_prefixes_are_awaited_once_they_are_known() {
         let start = |former, prefixes: &[&str]| {
             let export = Export::of(&endpoint(SocketType::Sub, Some("t"), &[]));
-            let mut export = export.unwrap().after(former);
+            let mut export = export.unwrap().with_former(former);
             for prefix in prefixes {
                 export.subscribe(prefix.as_bytes(), 9).unwrap();
             }

@@ -44,8 +44,12 @@ async fn peek(stream: &TcpStream) -> Result<Option<Purpose>, CloseReason> {
     let ready = stream.ready(tokio::io::Interest::READABLE).await?;
     let mut header = vec![0; HEADER_BYTES];
     let count = stream.peek(&mut header).await?;
-    let is_over = ready.is_read_closed() || count == HEADER_BYTES;
-    Ok(purpose_of(&header[..count]).or(is_over.then_some(Purpose::Other)))
+    let can_grow = !ready.is_read_closed() && count < HEADER_BYTES;
+    match purpose_of(&header[..count]) {
+        Some(purpose) => Ok(Some(purpose)),
+        None if can_grow => Ok(None),
+        None => Ok(Some(Purpose::Other)),
+    }
 }
 
 /// Returns `None` if the header is incomplete. An invalid header counts as `Other`, and the HTTP

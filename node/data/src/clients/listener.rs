@@ -46,7 +46,7 @@ const ONLY_UPLINKS: &str = "this WebSocket is only for the uplinks of edges";
 const OWN_KEY: &str = "give the program the public key of this endpoint: ZMQ_CURVE_SERVERKEY";
 
 /// A client after its handshake.
-pub(crate) struct Shaken {
+pub(crate) struct Established {
     pub(crate) stream: Transport,
     pub(crate) peer: Peer,
     /// `None` on the client port.
@@ -57,7 +57,7 @@ pub(crate) struct Shaken {
     /// Whether the client's socket drops messages while the node does not read from it.
     pub(crate) is_lossy: bool,
     /// The handshake property with which an endpoint of another mesh describes itself.
-    pub(crate) told: Option<Vec<u8>>,
+    pub(crate) description: Option<Vec<u8>>,
     /// Set if the client uses HTTP or WebSocket. Includes the client's permissions.
     pub(crate) web: Option<(WebInfo, Option<Arc<ClientRule>>)>,
     /// Asks the endpoint that has dialed this connection to open another connection.
@@ -86,8 +86,8 @@ pub(crate) async fn listen(
 }
 
 /// Serves a program that an endpoint has connected to. Returns why the connection has ended.
-pub(crate) async fn serve_dialed(driver: &Driver, shaken: Shaken) -> CloseReason {
-    let reason = session::run(driver, shaken).await;
+pub(crate) async fn serve_dialed(driver: &Driver, established: Established) -> CloseReason {
+    let reason = session::run(driver, established).await;
     driver.metrics.connection_closed(reason);
     reason
 }
@@ -105,9 +105,13 @@ async fn serve(
         None => &driver.excess,
     };
     // Neither a client rule nor the endpoint's key applies to HTTP.
-    let config = endpoint.map(|it| &it.config);
-    let serves_http =
-        config.is_none_or(|it| it.socket.is_none() && it.client.is_none() && it.key.is_none());
+    let serves_http = match endpoint {
+        Some(endpoint) => {
+            let config = &endpoint.config;
+            config.socket.is_none() && config.client.is_none() && config.key.is_none()
+        }
+        None => true,
+    };
     let stream = match stream {
         Stream::Tcp(stream) => match pending.within(detect(driver, &stream, serves_http)).await? {
             Some(purpose) => return http::hand_over(driver, stream, purpose, permit),
@@ -132,12 +136,10 @@ pub(super) async fn serve_zmtp(
     // address that sent one.
     await_ready(driver).await?;
 
-    let shaken = driver
-        .pending
-        .within(shake_hands(driver, stream, peer, endpoint));
-    let shaken = shaken.await?;
-    let remote = &shaken.remote;
-    let key = shaken.remote.key.as_ref();
+    let handshake = shake_hands(driver, stream, peer, endpoint);
+    let established = driver.pending.within(handshake).await?;
+    let remote = &established.remote;
+    let key = established.remote.key.as_ref();
 
     // The settings may have changed during the handshake.
     if endpoint.is_some_and(|it| it.is_removed.get()) {
@@ -147,10 +149,10 @@ pub(super) async fn serve_zmtp(
     let config = endpoint.map(|it| &it.config);
     let rule = driver.guards.borrow().rule_at(key, config);
     let refusal = driver.refusal(peer.ip(), key, remote.server_key.as_ref());
-    if let Some(reason) = refusal.or_else(|| driver.over_share(rule.as_deref())) {
+    if let Some(reason) = refusal.or_else(|| driver.exceeds_share(rule.as_deref())) {
         return Err(reason);
     }
-    if let Some((right, name)) = denied_work(driver, key, endpoint, &shaken.kind) {
+    if let Some((right, name)) = denied_work(driver, key, endpoint, &established.kind) {
         note_refusal(driver, endpoint, peer, right.denial(name));
         note_denied_work(driver, peer, rule.as_deref(), right, name);
         // Without a pause, the client would reconnect at once.
@@ -158,8 +160,11 @@ pub(super) async fn serve_zmtp(
         return Err(CloseReason::Denied);
     }
 
-    let _crossing = shaken.told.as_ref().map(|it| Crossing::mirror(driver, it));
-    Err(session::run(driver, shaken).await)
+    let _crossing = established
+        .description
+        .as_ref()
+        .map(|it| Crossing::mirror(driver, it));
+    Err(session::run(driver, established).await)
 }
 
 /// Waits until the node has joined the mesh. Fails if a drain has got so far that the node accepts
@@ -193,8 +198,13 @@ pub(super) fn closed(driver: &Driver, peer: Peer, reason: CloseReason) {
     driver.events.refusals().note_closed(reason, peer);
     let name = reason.name();
     let remedy = reason.remedy();
-    let is_news = || driver.should_log_refusal(peer.ip(), reason) | driver.should_log(name);
-    if reason.is_ordinary() || !is_news() {
+    let is_log_due = || {
+        // Each of the two rate limits records the event, so both are always called.
+        let is_due_for_address = driver.should_log_refusal(peer.ip(), reason);
+        let is_due_for_reason = driver.should_log(name);
+        is_due_for_address || is_due_for_reason
+    };
+    if reason.is_ordinary() || !is_log_due() {
         tracing::debug!(%peer, reason = name, remedy, "connection closed");
     } else if reason == CloseReason::WrongPort {
         tracing::warn!(%peer, reason = name, remedy, "a node sends gossip to the client port");
@@ -219,10 +229,10 @@ async fn detect(
     let peeked = tokio::time::timeout(driver.limits.handshake_timeout, stream.peek(&mut first));
     let count = peeked.await.map_err(|_| CloseReason::HandshakeTimeout)??;
     if serves_http && is_tls(&first[..count]) {
-        let has_certificate = driver.guards.borrow().tls().is_some();
-        return has_certificate
-            .then_some(Some(Purpose::Tls))
-            .ok_or(CloseReason::Tls);
+        return match driver.guards.borrow().tls() {
+            Some(_) => Ok(Some(Purpose::Tls)),
+            None => Err(CloseReason::Tls),
+        };
     }
 
     if sniff(&first[..count])? == Protocol::Http && serves_http {
@@ -237,7 +247,7 @@ async fn shake_hands(
     mut transport: Transport,
     peer: Peer,
     endpoint: Option<&Rc<EndpointState>>,
-) -> Result<Shaken, CloseReason> {
+) -> Result<Established, CloseReason> {
     let guard = Arc::clone(&driver.guards.borrow());
     let accepts = |key: &PublicKey| guard.accepts_client(key);
     let mut policy = guard.for_clients(peer.ip(), &accepts);
@@ -249,9 +259,11 @@ async fn shake_hands(
     // A WebSocket must use CURVE: it has passed no HTTP authentication, and its address is usually
     // that of an ingress.
     let is_websocket = transport.is_websocket();
-    policy.plain &= !is_websocket;
+    if is_websocket {
+        policy.plain = false;
+    }
 
-    let shaken = async {
+    let handshake = async {
         let mut stream = transport.as_io()?;
         let pending = Pending::receive(&mut stream, &policy).await?;
         if is_websocket && pending.property(UPLINK).is_none() {
@@ -271,22 +283,26 @@ async fn shake_hands(
         // `zmesh pub` names its topic in the handshake. Like an XPUB socket, it waits for the node
         // instead of dropping messages.
         let waits = pending.property(TOPIC).is_some();
-        let told = pending.property(ENDPOINT);
+        let description = pending.property(ENDPOINT);
         let Accepted {
             mut remote,
             cipher,
             kind,
         } = answer(driver, pending, &mut stream, endpoint).await?;
-        if let Some(stream) = transport.stream().filter(|_| kind == ClientKind::Uplink) {
+        if kind == ClientKind::Uplink
+            && let Some(stream) = transport.stream()
+        {
             // An uplink needs no TCP keepalive. It has its own pings, at a rate that the edge
             // chooses.
             let _ = stream.socket().set_keepalive(false);
         }
 
         // A connection that uses the endpoint's own key stays open when the mesh's keys change.
-        remote.server_key.take_if(|_| own_key.is_some());
+        if own_key.is_some() {
+            remote.server_key = None;
+        }
         guard.note_use(remote.server_key.as_ref());
-        Ok(Shaken {
+        Ok(Established {
             stream: transport,
             peer,
             endpoint: endpoint.cloned(),
@@ -294,14 +310,14 @@ async fn shake_hands(
             is_lossy: remote.socket_type == "PUB" && !waits,
             remote,
             kind,
-            told,
+            description,
             web: None,
             successor: None,
         })
     };
 
-    let error = match tokio::time::timeout(driver.limits.handshake_timeout, shaken).await {
-        Ok(Ok(shaken)) => return Ok(shaken),
+    let error = match tokio::time::timeout(driver.limits.handshake_timeout, handshake).await {
+        Ok(Ok(established)) => return Ok(established),
         Ok(Err(error)) => error,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
@@ -381,25 +397,19 @@ async fn answer(
         (CLUSTER, driver.me.cluster.as_bytes()),
         (INSTANCE, instance.as_bytes()),
     ];
-    let identity = match pending.property(ENDPOINT) {
-        Some(_) => &identity[..],
+    let is_uplink = pending.property(UPLINK).is_some();
+    let properties: &[(&str, &[u8])] = if is_uplink {
+        &[(UPLINK, b"1")]
+    } else if pending.property(ENDPOINT).is_some() {
+        &identity
+    } else if pending.property("Socket-Type").as_deref() == Some(b"XSUB") {
         // An XSUB socket always gets the instance. libzmq cannot ask for it, and has no other way
         // to show which node a message is from.
-        None if pending
-            .property("Socket-Type")
-            .is_some_and(|it| it == b"XSUB") =>
-        {
-            &identity[1..]
-        }
-        None => &[],
+        &identity[1..]
+    } else {
+        &[]
     };
 
-    let is_uplink = pending.property(UPLINK).is_some();
-    let identity = if is_uplink {
-        &[(UPLINK, b"1" as &[u8])]
-    } else {
-        identity
-    };
     let mut kind = None;
     let decide = |socket_type: &str, username: Option<&[u8]>| {
         let (own, admitted) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
@@ -413,7 +423,7 @@ async fn answer(
     };
 
     let limits = Some(frame_limits(&driver.limits));
-    let (remote, cipher) = pending.accept(stream, limits, identity, decide).await?;
+    let (remote, cipher) = pending.accept(stream, limits, properties, decide).await?;
     let kind = match kind.expect("it was admitted") {
         ClientKind::Rep(service) => ClientKind::ReconnectingRep {
             service,
@@ -431,14 +441,14 @@ async fn answer(
 /// The topic or queue that a client names in its READY command, if the client has no permission for
 /// it.
 fn denied(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
-    let sends = [(Right::Publish, TOPIC), (Right::Push, QUEUE)];
-    sends
-        .map(|(right, kind)| (right, pending.property(kind)))
-        .into_iter()
-        .find_map(|(right, name)| {
-            name.filter(|it| !rule.allows(right, it))
-                .map(|it| (right, it))
-        })
+    for (right, property) in [(Right::Publish, TOPIC), (Right::Push, QUEUE)] {
+        if let Some(name) = pending.property(property)
+            && !rule.allows(right, &name)
+        {
+            return Some((right, name));
+        }
+    }
+    None
 }
 
 /// Logs why a client was refused, once in a while for each address and reason.
@@ -470,7 +480,11 @@ pub(crate) fn denied_work<'a>(
         .guards
         .borrow()
         .rule_at(key, endpoint.map(|it| &it.config))?;
-    (!rule.allows(right, name)).then_some((right, name))
+    if rule.allows(right, name) {
+        None
+    } else {
+        Some((right, name))
+    }
 }
 
 /// The service or queue of a REP, ROUTER or PULL socket, and the permission that the socket needs.

@@ -20,15 +20,15 @@ use zmesh_core::connection::{self, Connection};
 use zmesh_core::core::{ClientKind, Input, UPLINK_LIMITS};
 use zmesh_core::mesh::ClientId;
 
-use self::ahead::Ahead;
+use self::ahead::ReadAhead;
 use self::alarm::Alarm;
 use self::lifecycle::{profile, report_disconnected, subscription};
-use self::pongs::HELD_PONG_EVERY;
+use self::pongs::PAUSED_PONG_EVERY;
 use super::adapter::{Export, Import};
-use super::listener::Shaken;
+use super::listener::Established;
 use crate::driver::frame_limits;
 use crate::driver::web::WebProtocol;
-use crate::driver::{ClientInfo, Driver, EndpointState, Handle, Hold};
+use crate::driver::{ClientInfo, Driver, EndpointState, Handle, Reservation};
 use crate::settings::Endpoint;
 use crate::zmtp::CloseReason;
 use crate::zmtp::frames::FrameLimits;
@@ -61,13 +61,13 @@ struct Session<'a> {
     connection: Rc<RefCell<Connection>>,
     /// When the client got its last PONG. Set only if the client numbers its PINGs.
     answered_at: Option<Instant>,
-    ahead: Ahead<'a>,
-    hold: Hold<'a>,
+    ahead: ReadAhead<'a>,
+    reservation: Reservation<'a>,
     /// Whether the client exceeds a budget of the core.
     is_throttled: bool,
     /// Whether the client is within all budgets, so that the node may read from it.
     is_read: bool,
-    /// See [`Shaken::successor`].
+    /// See [`Established::successor`].
     successor: Option<oneshot::Sender<()>>,
     /// How many messages a dialed ROUTER socket had sent when it got its last request.
     replies_before: Option<u64>,
@@ -89,23 +89,23 @@ struct Session<'a> {
 }
 
 /// Serves a client until its connection ends. Returns the reason.
-pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
+pub(super) async fn run(driver: &Driver, established: Established) -> CloseReason {
     let id = driver.next_client();
-    let connection = driver.open_connection(id, profile(&shaken));
-    let remote = shaken.remote;
-    let peer = shaken.peer;
-    let endpoint = shaken.endpoint;
+    let connection = driver.open_connection(id, profile(&established));
+    let remote = established.remote;
+    let peer = established.peer;
+    let endpoint = established.endpoint;
     let config = endpoint.as_ref().map(|it| &it.config);
     tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
     driver.metrics.connection_opened(&remote.socket_type);
 
-    let (web, rule) = shaken.web.unzip();
+    let (web, rule) = established.web.unzip();
     let info = ClientInfo {
         handle: Rc::default(),
         connection: Rc::new(connection.into()),
         peer,
         endpoint: endpoint.clone(),
-        kind: shaken.kind,
+        kind: established.kind,
         socket_type: remote.socket_type,
         program: remote.program,
         zmtp_minor: remote.minor,
@@ -118,16 +118,20 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         wildcards: Vec::new(),
     };
 
-    let pipe = Pipe::lenient(shaken.stream, shaken.cipher, limits_of(driver, &info.kind));
+    let pipe = Pipe::lenient(
+        established.stream,
+        established.cipher,
+        limits_of(driver, &info.kind),
+    );
     let pipe = pipe.within(&driver.sealed);
     let mut session = Session::new(driver, id, &info, pipe, remote.answers_pings);
-    session.successor = shaken.successor;
+    session.successor = established.successor;
     if !remote.identity.is_empty() {
         session.identity = remote.identity;
     }
     driver.clients.borrow_mut().insert(session.id, info);
     session.enter();
-    if shaken.is_lossy {
+    if established.is_lossy {
         driver.handle(Input::ClientLossy(session.id));
     }
 
@@ -137,19 +141,22 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         }
     }
 
-    let connections = endpoint.as_ref().map(|it| &it.connections);
-    connections.inspect(|it| it.set(it.get() + 1));
+    if let Some(endpoint) = &endpoint {
+        endpoint.connections.update(|count| count + 1);
+    }
     let reason = match session.serve().await {
-        Ok(()) => session.asked_to_close(),
+        Ok(()) => session.close_reason(),
         Err(CloseReason::PeerClosed) if session.half_closed() => CloseReason::Leaving,
         Err(reason) => reason,
     };
-    connections.inspect(|it| it.set(it.get() - 1));
+    if let Some(endpoint) = &endpoint {
+        endpoint.connections.update(|count| count - 1);
+    }
     session.remember_prefixes();
 
     let is_by_client = reason == CloseReason::PeerClosed;
     // An error would only ask to close the connection, which is closed already.
-    let _ = session.tell(connection::Input::Closed { is_by_client });
+    let _ = session.handle_input(connection::Input::Closed { is_by_client });
     if reason == CloseReason::Leaving && driver.read(|core| core.services().asks(session.id)) {
         session.report_unanswered();
     }
@@ -184,7 +191,10 @@ impl<'a> Session<'a> {
             peer: info.peer,
             endpoint: endpoint.cloned(),
             import: endpoint.and_then(|it| Import::of(&it.config)),
-            export: endpoint.and_then(|it| Some(Export::of(&it.config)?.after(it.former.take()))),
+            export: endpoint.and_then(|endpoint| {
+                let export = Export::of(&endpoint.config)?;
+                Some(export.with_former(endpoint.former.take()))
+            }),
             handle: Rc::clone(&info.handle),
             pipe,
             limits: limits_of(driver, &info.kind),
@@ -192,15 +202,18 @@ impl<'a> Session<'a> {
             kind: info.kind.clone(),
             connection: Rc::clone(&info.connection),
             answered_at: None,
-            ahead: Ahead::new(driver, answers_pings),
-            hold: Hold::new(&driver.incomplete, info.rule.is_some()),
+            ahead: ReadAhead::new(driver, answers_pings),
+            reservation: Reservation::new(&driver.incomplete, info.rule.is_some()),
             is_throttled: false,
             is_read: true,
             successor: None,
             replies_before: None,
-            contested: endpoint
-                .filter(|_| info.kind == ClientKind::Publisher)
-                .and_then(|it| it.config.contested(&driver.me.host)),
+            contested: match endpoint {
+                Some(endpoint) if info.kind == ClientKind::Publisher => {
+                    endpoint.config.contested(&driver.me.host)
+                }
+                _ => None,
+            },
             drained: true,
             is_scattered: false,
             has_subscribed: !info.kind.subscribes(),
@@ -210,38 +223,43 @@ impl<'a> Session<'a> {
     }
 
     /// Why the core closed the connection.
-    fn asked_to_close(&self) -> CloseReason {
-        let refused = self.handle.refused.get();
+    fn close_reason(&self) -> CloseReason {
+        if let Some(reason) = self.handle.refused.get() {
+            return reason;
+        }
+
         let has_moved = self.driver.read(|core| core.has_edge_moved(self.id));
-        refused.unwrap_or(match has_moved || self.kind.only_replies() {
-            true => CloseReason::Leaving,
-            false if self.kind == ClientKind::Uplink => CloseReason::HeartbeatTimeout,
-            false => CloseReason::SlowSubscriber,
-        })
+        if has_moved || self.kind.only_replies() {
+            CloseReason::Leaving
+        } else if self.kind == ClientKind::Uplink {
+            CloseReason::HeartbeatTimeout
+        } else {
+            CloseReason::SlowSubscriber
+        }
     }
 
     /// Reads and writes messages until the connection ends. Returns `Ok` if the core closes it.
     async fn serve(&mut self) -> Result<(), CloseReason> {
         let mut alarm = Alarm::new();
-        let mut held = interval(HELD_PONG_EVERY);
+        let mut pong_timer = interval(PAUSED_PONG_EVERY);
         let mut progress = interval(PROGRESS_EVERY);
         let driver = self.driver;
         let mut writes = 0;
         loop {
             self.is_throttled = !self.may_read();
-            self.hold.set_throttled(self.is_throttled);
-            let fits = self.hold.may_grow()?;
+            self.reservation.set_throttled(self.is_throttled);
+            let fits = self.reservation.may_grow()?;
             self.is_read = !self.is_throttled && fits;
 
-            let may_have_more = !self.fill()?.is_all;
+            let may_have_more = !self.fill()?.is_exhausted;
             let is_written = self.pipe.write();
             if is_written.is_err() {
                 self.read_rest().await?;
             }
             let is_written = is_written?;
 
-            self.tell(connection::Input::Written)?;
-            if is_written && may_have_more && self.fill()?.is_any {
+            self.handle_input(connection::Input::Written)?;
+            if is_written && may_have_more && self.fill()?.has_messages {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
                     tokio::task::yield_now().await;
@@ -253,7 +271,7 @@ impl<'a> Session<'a> {
                 continue;
             }
 
-            self.tell(connection::Input::Flushed)?;
+            self.handle_input(connection::Input::Flushed)?;
 
             let may_read = self.is_read && self.connection.borrow().may_read();
             let deadline = self.connection.borrow().next_deadline();
@@ -263,18 +281,22 @@ impl<'a> Session<'a> {
                 ready = self.pipe.ready(may_read || reads_ahead) => {
                     let ready = ready?;
                     if ready.is_readable() || ready.is_read_closed() {
-                        match (may_read, reads_ahead) {
-                            (true, _) => self.read().await?,
-                            (false, true) => self.read_ahead()?,
-                            (false, false) => {}
+                        if may_read {
+                            self.read().await?;
+                        } else if reads_ahead {
+                            self.read_ahead()?;
                         }
                     }
                 }
                 () = handle.wake.notified() => {}
-                () = driver.incomplete.freed.notified(), if self.hold.is_waiting() => {}
-                _ = progress.tick(), if self.hold.is_large() => self.hold.check(may_read)?,
-                _ = held.tick(), if !self.is_read => self.answer_held()?,
-                () = alarm.until(deadline, driver) => self.tell(connection::Input::Timeout)?,
+                () = driver.incomplete.freed.notified(), if self.reservation.is_waiting() => {}
+                _ = progress.tick(), if self.reservation.is_large() => {
+                    self.reservation.check(may_read)?;
+                }
+                _ = pong_timer.tick(), if !self.is_read => self.answer_while_paused()?,
+                () = alarm.until(deadline, driver) => {
+                    self.handle_input(connection::Input::Timeout)?;
+                }
             }
             if self.handle.closing.get() && !self.is_finishing() {
                 return Ok(());
@@ -284,15 +306,19 @@ impl<'a> Session<'a> {
 
     /// Whether the client is within its budgets for published messages and requests.
     fn may_read(&self) -> bool {
-        let need = self
-            .ahead
-            .next_bytes()
-            .or(self.hold.need())
-            .filter(|_| self.kind == ClientKind::Publisher);
-        self.has_turn()
-            && self.driver.ask(|core| {
-                core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
-            })
+        let next_bytes = if self.kind == ClientKind::Publisher {
+            self.ahead.next_bytes().or(self.reservation.need())
+        } else {
+            None
+        };
+        if !self.has_turn() {
+            return false;
+        }
+
+        self.driver.ask(|core| match next_bytes {
+            Some(bytes) => core.may_read(self.id) && core.router().has_room_for(bytes),
+            None => core.may_read(self.id),
+        })
     }
 }
 

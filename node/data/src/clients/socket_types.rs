@@ -44,10 +44,9 @@ pub(crate) fn admit(
         (_, None) if socket_type == "PAIR" => Err(PAIR.into()),
         (None, None) => Err(OTHER_TYPE.into()),
         (Some((endpoint, expected)), Some(socket)) if expected.basic() == socket.basic() => {
-            let named = on_client_port(socket, username);
             let is_renamed = endpoint.is_short_form && name_in(socket, username).is_some();
             let kind = if is_renamed {
-                named?
+                on_client_port(socket, username)?
             } else {
                 at_endpoint(endpoint, socket)
             };
@@ -84,12 +83,14 @@ fn on_client_port(socket: SocketType, username: Option<&[u8]>) -> Result<ClientK
         (Req, _) => Ok(ClientKind::Req),
         (Dealer, _) => Ok(ClientKind::Dealer),
         (Push, _) => Ok(ClientKind::Pusher),
-        (Rep, Some(name)) => {
-            command::wrong_worker_name(&name).map_or(Ok(ClientKind::Rep(name)), Err)
-        }
-        (Pull, Some(name)) => {
-            command::wrong_queue_name(&name).map_or(Ok(ClientKind::Puller(name)), Err)
-        }
+        (Rep, Some(name)) => match command::wrong_worker_name(&name) {
+            Some(problem) => Err(problem),
+            None => Ok(ClientKind::Rep(name)),
+        },
+        (Pull, Some(name)) => match command::wrong_queue_name(&name) {
+            Some(problem) => Err(problem),
+            None => Ok(ClientKind::Puller(name)),
+        },
         (Rep, None) => Err(
             "a REP socket names its service with ZMQ_PLAIN_USERNAME serve:SERVICE, \
                             or connects to the rep-port of the service"

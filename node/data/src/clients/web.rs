@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
-use super::listener::{Shaken, await_ready, closed, note_denied_work, serve_zmtp, work_of};
+use super::listener::{Established, await_ready, closed, note_denied_work, serve_zmtp, work_of};
 use super::session;
 use super::socket_types::admit;
 use crate::auth::Grant;
@@ -63,7 +63,9 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
     let rule = grant.rule;
     let expires_at = grant.expires_at;
     let mut identity = client.socket.identity;
-    if let Some(scope) = grant.id_scope.filter(|_| !identity.is_empty()) {
+    if let Some(scope) = grant.id_scope
+        && !identity.is_empty()
+    {
         identity = blake3::keyed_hash(scope.as_bytes(), &identity)
             .as_bytes()
             .into();
@@ -75,7 +77,7 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
         rule: rule.clone(),
     })));
 
-    let shaken = Shaken {
+    let established = Established {
         stream: Transport::Local(client.local),
         peer: Peer::Tcp(client.peer),
         endpoint: None,
@@ -95,7 +97,7 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
             server_key: None,
         },
         kind,
-        told: None,
+        description: None,
         web: Some((client.info, rule)),
     };
 
@@ -109,7 +111,7 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
     closer.close(tokio::select! {
         biased;
         never = expiry => never,
-        reason = session::run(driver, shaken) => reason,
+        reason = session::run(driver, established) => reason,
     })
 }
 
@@ -129,10 +131,11 @@ async fn check(driver: &Driver, client: &WebClient) -> Result<Checked, Refusal> 
     let grant = grant.map_err(refusal(CloseReason::Denied))?;
     let admitted = admit(None, &client.socket.name, client.socket.username.as_deref());
     let (counterpart, kind) = admitted.map_err(refusal(CloseReason::UnsupportedSocketType))?;
-    if let Some(reason) = driver.over_share(grant.rule.as_deref()) {
+    if let Some(reason) = driver.exceeds_share(grant.rule.as_deref()) {
         return Err(reason.into());
     }
-    if let Some((rule, (right, name))) = grant.rule.as_ref().zip(work_of(&kind))
+    if let Some(rule) = &grant.rule
+        && let Some((right, name)) = work_of(&kind)
         && !rule.allows(right, name)
     {
         note_denied_work(driver, Peer::Tcp(client.peer), Some(rule), right, name);

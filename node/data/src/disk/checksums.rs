@@ -33,21 +33,21 @@ impl Checked {
     /// Reads the value of the first row.
     pub(super) fn read(value: &[u8]) -> Result<Self, FileError> {
         let (format, rest) = value.split_first().ok_or(FormatError::Malformed)?;
-        let fits = |format: u32| {
+        let is_valid_as = |format: u32| {
             let value = [&[format as u8], rest].concat();
             Self::All.verify(FORMAT_KEY, &value).is_ok()
         };
         let key = &rest[..rest.len().saturating_sub(CHECKSUM_BYTES)];
         match u32::from(*format) {
             BACKUP_FORMAT if rest.is_empty() => Ok(Self::None),
-            PLAIN_FORMAT if fits(PLAIN_FORMAT) && key.is_empty() => Ok(Self::All),
-            PLAIN_FORMAT if fits(PLAIN_FORMAT) => Ok(Self::Below(key.into())),
-            FORMAT if fits(FORMAT) => {
+            PLAIN_FORMAT if is_valid_as(PLAIN_FORMAT) && key.is_empty() => Ok(Self::All),
+            PLAIN_FORMAT if is_valid_as(PLAIN_FORMAT) => Ok(Self::Below(key.into())),
+            FORMAT if is_valid_as(FORMAT) => {
                 let key = key.try_into().map_err(|_| FormatError::Malformed)?;
                 Ok(Self::AllWithWal(key))
             }
             // If only the format number is damaged, the checksum still fits a known format.
-            newer if newer > FORMAT && !fits(PLAIN_FORMAT) && !fits(FORMAT) => {
+            newer if newer > FORMAT && !is_valid_as(PLAIN_FORMAT) && !is_valid_as(FORMAT) => {
                 Err(FormatError::Newer(newer).into())
             }
             _ => Err(FormatError::Malformed.into()),

@@ -185,12 +185,14 @@ impl DataFile {
         let database = open_to_read(path)?;
         let table = table_of(&*database)?;
         if !matches!(checked_in(&table)?, Checked::AllWithWal(_)) {
-            return Ok(rows_in(&table, Limits::NONE)?.0);
+            let (rows, _) = rows_in(&table, Limits::NONE)?;
+            return Ok(rows);
         }
         drop((table, database));
 
         let loaded = Self::inspect(path, Limits::NONE)?;
-        if loaded.lacks_records() || witnessed_for(path) > Some(loaded.commits()) {
+        let is_behind_lock = || witnessed_for(path).is_some_and(|count| count > loaded.commits());
+        if loaded.has_missing_records() || is_behind_lock() {
             return Err(FileError::LacksWal(wal::path_beside(path)));
         }
         Ok(loaded.rows)
@@ -262,12 +264,15 @@ impl DataFile {
             [] => 0,
             _ => self.stamp()?.map_or(0, |it| it.commits),
         };
-        let lacking = &records[records.partition_point(|it| it.number() <= folded)..];
+        let missing = &records[records.partition_point(|it| it.number() <= folded)..];
 
         Ok(self.transact(Some(stamp), |table| {
             table.insert(FORMAT_KEY, &self.checked.to_value()[..])?;
-            let growth = write_records(table, lacking)?;
-            Ok(growth + rows.map_or(Ok(0), |it| write_rows(table, it, &self.checked))?)
+            let growth = write_records(table, missing)?;
+            match rows {
+                Some(rows) => Ok(growth + write_rows(table, rows, &self.checked)?),
+                None => Ok(growth),
+            }
         })?)
     }
 
@@ -317,8 +322,8 @@ impl DataFile {
         let mut table = transaction.open_table(ROWS)?;
         let result = change(&mut table)?;
         let mut node = transaction.open_table(NODE)?;
-        if let Some(it) = stamp {
-            node.insert((), (&it.cluster[..], &it.name[..], it.commits))?;
+        if let Some(stamp) = stamp {
+            node.insert((), (&stamp.cluster[..], &stamp.name[..], stamp.commits))?;
         }
         drop((table, node));
         transaction.commit()?;

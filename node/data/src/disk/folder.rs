@@ -152,7 +152,8 @@ impl Folder {
         });
         folder.anchor = Some(anchor.map_err(|error| unusable(&data, &error))?);
 
-        let recalled = folder.recall_loss(folder.stamp.commits < commits, &mut rows);
+        let has_new_loss = folder.stamp.commits < commits;
+        let recalled = folder.recall_loss(has_new_loss, &mut rows);
         recalled.map_err(|error| unusable(&data, &error))?;
         rows.put_in_order();
         Ok((folder, rows))
@@ -175,7 +176,7 @@ impl Folder {
 
         self.folded_commits = loaded.stamp.as_ref().map_or(0, |it| it.commits);
         if loaded.names_wal {
-            let is_kept = loaded.lacks_records();
+            let is_kept = loaded.has_missing_records();
             self.unfolded = Unfolded::left_over(loaded.tail.records, is_kept);
         }
 
@@ -298,12 +299,14 @@ impl Folder {
     /// could otherwise fail, and the reserve could never be refilled.
     pub(super) fn reclaim(&mut self) -> Result<(), FileError> {
         let is_mostly_free = self.row_bytes < allocated_bytes(&self.path.join(DATA)) / 4;
-        let share = match is_mostly_free {
-            true => 0.0,
+        let share = if is_mostly_free {
+            0.0
+        } else if cfg!(windows) {
             // A compacted file doubles at its next write, and on Windows, that takes real space.
-            false if cfg!(windows) => return Ok(()),
+            return Ok(());
+        } else {
             // The compaction may fail, and keep the space that it has borrowed.
-            false => 0.75,
+            0.75
         };
         self.borrow(share, |it| it.with_file(DataFile::compact))
     }
@@ -358,7 +361,8 @@ impl Folder {
 
     fn mark_replicated(&mut self, is_replicated: bool, members: Vec<String>) -> io::Result<()> {
         let path = self.path.join(REPLICATED);
-        if is_replicated != self.is_replicated || is_replicated && members != self.members {
+        let have_members_changed = is_replicated && members != self.members;
+        if is_replicated != self.is_replicated || have_members_changed {
             if is_replicated {
                 let mut file = File::create(&path)?;
                 file.write_all(members.join("\n").as_bytes())?;
@@ -446,7 +450,11 @@ fn lock(folder: &Path) -> Result<File, FolderError> {
 /// The number of commits in the lock file of a database that is still in its folder.
 pub(super) fn witnessed_for(database: &Path) -> Option<u64> {
     let lock = File::open(database.with_file_name(LOCK)).ok()?;
-    witnessed(&lock).filter(|_| database.ends_with(DATA))
+    if database.ends_with(DATA) {
+        witnessed(&lock)
+    } else {
+        None
+    }
 }
 
 /// The number of commits in the lock file, or `None` if the number is missing or damaged.

@@ -39,12 +39,10 @@ impl MembersFile {
     /// so a failed write is soon repeated.
     pub(super) fn update(&mut self) {
         let latest = self.views.borrow_and_update();
-        let stored = latest
-            .membership
-            .stored
-            .as_ref()
-            .filter(|_| latest.has_changed());
-        let changed = stored.filter(|it| **it != self.written).cloned();
+        let changed = match &latest.membership.stored {
+            Some(stored) if latest.has_changed() && *stored != self.written => Some(stored.clone()),
+            _ => None,
+        };
         // Gossip must not wait for the disk.
         drop(latest);
         if let Some(bytes) = changed {

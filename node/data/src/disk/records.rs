@@ -9,7 +9,7 @@ use zmesh_core::disk::{Rows, Write};
 pub const PAGE_BYTES: usize = 4096;
 
 /// The largest batch that goes to the log. A larger one would gain little, and be written twice.
-const MOST_BYTES: usize = 256 << 10;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 
 const MAGIC: &[u8] = b"zmesh write-ahead log\n";
 const HASH_BYTES: usize = 16;
@@ -90,7 +90,7 @@ impl Record {
                 Write::Erase(key) => (ERASE, key, &[]),
                 Write::EraseRange(from, to) => (ERASE_RANGE, from, to),
             };
-            if bytes.len() + 9 + key.len() + second.len() > MOST_BYTES {
+            if bytes.len() + 9 + key.len() + second.len() > MAX_BATCH_BYTES {
                 return Err(());
             }
             bytes.put_u8(kind);
@@ -209,7 +209,7 @@ fn intact_record<'a>(bytes: &'a [u8], key: &WalKey) -> Option<(u64, &'a [u8])> {
     let (hash, hashed) = bytes.split_first_chunk()?;
     let mut rest = hashed;
     let number = rest.try_get_u64().ok()?;
-    let changes = take_part(&mut rest).filter(|it| it.len() <= MOST_BYTES)?;
+    let changes = take_part(&mut rest).filter(|it| it.len() <= MAX_BATCH_BYTES)?;
     let hashed = &hashed[..hashed.len() - rest.len()];
     (hash_of(key, hashed) == *hash).then_some((number, changes))
 }
@@ -220,7 +220,7 @@ fn stated_size(bytes: &[u8], previous: u64) -> Option<usize> {
     let mut head = bytes.get(HASH_BYTES..)?;
     let is_next = head.try_get_u64().ok() == previous.checked_add(1);
     let length = head.try_get_u32().ok()? as usize;
-    is_next.then_some(HEAD_BYTES + length.min(MOST_BYTES))
+    is_next.then_some(HEAD_BYTES + length.min(MAX_BATCH_BYTES))
 }
 
 fn hash_of(key: &WalKey, bytes: &[u8]) -> [u8; HASH_BYTES] {

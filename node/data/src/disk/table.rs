@@ -152,14 +152,16 @@ fn size(key: &[u8], value: &[u8]) -> i64 {
 fn insert(table: &mut Table<'_>, puts: &Puts) -> Result<i64, Error> {
     let mut growth = puts.bytes.len() as i64;
     let mut rows: Vec<_> = puts.iter().collect();
-    rows.sort_by_key(|it| it.0);
+    rows.sort_by_key(|&(key, _)| key);
 
     let mut rest = &rows[..];
     while let Some(&(key, value)) = rest.split_off_first() {
         let replaced = table.insert(key, value)?.map(|it| size(key, it.value()));
         growth -= replaced.unwrap_or(0);
         let is_neighbour = |next: &[u8]| next.starts_with(&key[..key.len().saturating_sub(2)]);
-        if replaced.is_some() || !rest.first().is_some_and(|next| is_neighbour(next.0)) {
+        let starts_run =
+            replaced.is_none() && rest.first().is_some_and(|(next, _)| is_neighbour(next));
+        if !starts_run {
             continue;
         }
         let mut cursor = table.lower_bound_mut(Excluded(key))?;

@@ -75,9 +75,8 @@ impl Upkeep {
             }
         }
 
-        if !should_shrink(folder.row_bytes(), folder.file_bytes(), || {
-            folder.free_bytes()
-        }) {
+        let free_bytes = || folder.free_bytes();
+        if !should_shrink(folder.row_bytes(), folder.file_bytes(), free_bytes) {
             self.fitted_at = now;
         }
 
@@ -117,7 +116,8 @@ pub(super) fn tend_wal(folder: &mut Folder, free: u64, now: Instant) -> Result<(
         }
     } else if let Some((first, last)) = folder.unfolded_times() {
         let may_shrink = folder.file_bytes() > SLACK_BYTES;
-        if now >= first + FOLD_AFTER || may_shrink && now >= last + FOLD_AFTER_PAUSE {
+        let is_idle = now >= last + FOLD_AFTER_PAUSE;
+        if now >= first + FOLD_AFTER || (may_shrink && is_idle) {
             folder.fold()?;
         }
     }
@@ -125,8 +125,9 @@ pub(super) fn tend_wal(folder: &mut Folder, free: u64, now: Instant) -> Result<(
 }
 
 fn should_shrink(rows: u64, file: u64, free: impl FnOnce() -> Option<u64>) -> bool {
-    let lacks_space = || rows <= MAX_MOVED_FOR_SPACE_BYTES && free().is_some_and(|it| it < file);
-    file > rows * SLACK_FACTOR + SLACK_BYTES && (rows <= MAX_MOVED_BYTES || lacks_space())
+    let is_short_of_space =
+        || rows <= MAX_MOVED_FOR_SPACE_BYTES && free().is_some_and(|it| it < file);
+    file > rows * SLACK_FACTOR + SLACK_BYTES && (rows <= MAX_MOVED_BYTES || is_short_of_space())
 }
 
 #[cfg(test)]

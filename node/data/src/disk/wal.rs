@@ -18,11 +18,11 @@ const RECORDS_BYTES: usize = PAGE_BYTES * if cfg!(test) { 8 } else { 512 };
 
 /// The most changed rows between two folds. This bounds the space that a fold needs. It also bounds
 /// the fold's duration, unless the fold erases long histories.
-const MOST_CHANGES: usize = 6144;
+const MAX_CHANGES: usize = 6144;
 
 /// The spare space behind the records, which is released for a fold on a full disk. Each change may
 /// rewrite a page of the database, and new pages may stay mostly empty.
-const ROOM_BYTES: usize = MOST_CHANGES * PAGE_BYTES + 4 * RECORDS_BYTES;
+const ROOM_BYTES: usize = MAX_CHANGES * PAGE_BYTES + 4 * RECORDS_BYTES;
 
 /// This many bytes are enough to distinguish a page from that of any other log or commit.
 const MARK_BYTES: usize = 64;
@@ -93,7 +93,7 @@ impl Wal {
     }
 
     pub(super) fn has_room_for(&self, record: &Record) -> bool {
-        self.end + record.size() <= RECORDS_BYTES && record.work() <= MOST_CHANGES - self.changes
+        self.end + record.size() <= RECORDS_BYTES && record.work() <= MAX_CHANGES - self.changes
     }
 
     /// Writes and syncs a record. The log must have room for it.

@@ -30,7 +30,7 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 const ERASE_EVERY: Duration = Duration::from_millis(200);
 
 /// How often the free space is read.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const INSPECT_EVERY: Duration = Duration::from_secs(1);
 
 /// How many of the latest syncs decide whether a disk is slow, and how long a sync counts.
 const COMPARED_SYNCS: usize = 5;
@@ -70,8 +70,14 @@ struct Status {
     report: report::Disk,
     /// When the current batch was passed to the thread.
     writing_since: Option<Instant>,
-    /// When the last syncs ended, and how long they took; the latest first.
-    syncs: VecDeque<(Instant, Duration)>,
+    /// The last syncs, the latest first.
+    syncs: VecDeque<SyncTime>,
+}
+
+#[derive(Debug)]
+struct SyncTime {
+    ended_at: Instant,
+    duration: Duration,
 }
 
 impl Status {
@@ -80,8 +86,8 @@ impl Status {
         let mut times: Vec<_> = self
             .syncs
             .iter()
-            .filter(|it| it.0.elapsed() < COMPARED_FOR)
-            .map(|it| it.1)
+            .filter(|sync| sync.ended_at.elapsed() < COMPARED_FOR)
+            .map(|sync| sync.duration)
             .collect();
         times.sort_unstable();
         times.into_iter().nth_back(COMPARED_SYNCS / 2)
@@ -114,7 +120,7 @@ impl Writer {
             is_lost: watch::Sender::new(false),
             status: Arc::default(),
             metrics,
-            looked_at: Instant::now(),
+            inspected_at: Instant::now(),
             logged_at: None,
             upkeep: Upkeep::new(),
             erasures: VecDeque::new(),
@@ -122,7 +128,7 @@ impl Writer {
             has_erased: false,
             room_bytes: 0,
         };
-        thread.look();
+        thread.inspect_folder();
 
         let is_lost = thread.is_lost.subscribe();
         let parts = thread.folder.progress().parts();
@@ -171,12 +177,14 @@ impl Writer {
 
     pub(crate) fn report(&self) -> report::Disk {
         let status = lock(&self.status);
-        let since = status.writing_since;
-        let waited = since
-            .and(since.max(*self.parts.borrow()))
-            .map(|it| it.elapsed());
+        // The wait starts again with each part that the disk completes.
+        let waited = match (status.writing_since, *self.parts.borrow()) {
+            (Some(since), Some(part_at)) => since.max(part_at).elapsed(),
+            (Some(since), None) => since.elapsed(),
+            (None, _) => Duration::ZERO,
+        };
         report::Disk {
-            syncing_for_seconds: waited.unwrap_or_default().as_secs_f64(),
+            syncing_for_seconds: waited.as_secs_f64(),
             usual_sync_seconds: status.usual_sync().map(|it| it.as_secs_f64()),
             ..status.report.clone()
         }
@@ -198,8 +206,10 @@ impl Drop for Writer {
 
 /// Waits for the disk thread to end. Returns whether it has ended in time.
 fn wait_for_close(ends_within: impl Fn(Duration) -> bool, is_writing: impl Fn() -> bool) -> bool {
-    ends_within(FAILED_CLOSE_TIMEOUT)
-        || !is_writing() && ends_within(CLOSE_TIMEOUT - FAILED_CLOSE_TIMEOUT)
+    if ends_within(FAILED_CLOSE_TIMEOUT) {
+        return true;
+    }
+    !is_writing() && ends_within(CLOSE_TIMEOUT - FAILED_CLOSE_TIMEOUT)
 }
 
 /// The lock is never held while the disk is used.
@@ -214,7 +224,7 @@ struct DiskThread {
     is_lost: watch::Sender<bool>,
     status: Arc<Mutex<Status>>,
     metrics: Metrics,
-    looked_at: Instant,
+    inspected_at: Instant,
     logged_at: Option<Instant>,
     upkeep: Upkeep,
     /// The erasures of the current batch, which must be written before the rest of the batch.
@@ -232,11 +242,11 @@ impl DiskThread {
             let pause = if self.upkeep.step(&mut self.folder) {
                 Duration::ZERO
             } else {
-                LOOK_EVERY
+                INSPECT_EVERY
             };
             match self.next_job(pause).map(|job| self.complete(job)) {
                 Ok(None) | Err(RecvTimeoutError::Disconnected) => break,
-                _ => self.look_if_due(),
+                _ => self.inspect_if_due(),
             }
         }
 
@@ -292,7 +302,7 @@ impl DiskThread {
                 }
             }
 
-            self.look_if_due();
+            self.inspect_if_due();
         }
     }
 
@@ -354,8 +364,11 @@ impl DiskThread {
                 }
                 // The first refusal counts as an erasure, because earlier batches have erased rows,
                 // too.
-                self.has_erased |= self.refused_at.replace(Instant::now()).is_none();
-                self.look();
+                if self.refused_at.is_none() {
+                    self.has_erased = true;
+                }
+                self.refused_at = Some(Instant::now());
+                self.inspect_folder();
                 Ok(false)
             }
             written => written.map(|()| true),
@@ -370,7 +383,10 @@ impl DiskThread {
         let size = self.folder.progress().take_written() as f64 / COMPARED_BYTES;
         let time = start.elapsed().div_f64(size.max(1.0));
         let mut status = lock(&self.status);
-        status.syncs.push_front((Instant::now(), time));
+        status.syncs.push_front(SyncTime {
+            ended_at: Instant::now(),
+            duration: time,
+        });
         status.syncs.truncate(COMPARED_SYNCS);
         status.writing_since = None;
         status.report.file_bytes = self.folder.file_bytes();
@@ -399,14 +415,14 @@ impl DiskThread {
         }
     }
 
-    fn look_if_due(&mut self) {
-        if self.looked_at.elapsed() >= LOOK_EVERY {
-            self.look();
+    fn inspect_if_due(&mut self) {
+        if self.inspected_at.elapsed() >= INSPECT_EVERY {
+            self.inspect_folder();
         }
     }
 
-    fn look(&mut self) {
-        self.looked_at = Instant::now();
+    fn inspect_folder(&mut self) {
+        self.inspected_at = Instant::now();
         self.verify();
         self.folder.complete();
         self.room_bytes = self.folder.room_bytes();

@@ -17,7 +17,7 @@ static NO_RULE: ClientRule = ClientRule::ANY;
 
 /// How often the same refusal at one address is logged, and how many refusals are tracked for that.
 const REFUSED_AGAIN: Time = Time::from_secs(60);
-const MOST_REFUSED: usize = 100;
+const MAX_REFUSED: usize = 100;
 
 impl Driver {
     /// Why the current settings refuse a client with this `key`, or `None` if they accept it.
@@ -33,23 +33,33 @@ impl Driver {
             return Some(CloseReason::ServerKey);
         }
         match key {
-            Some(key) => (!guard.accepts_client(key)).then_some(CloseReason::UnknownKey),
-            None => (!guard.takes_plain(peer)).then_some(CloseReason::Encryption),
+            Some(key) if !guard.accepts_client(key) => Some(CloseReason::UnknownKey),
+            None if !guard.takes_plain(peer) => Some(CloseReason::Encryption),
+            _ => None,
         }
     }
 
     /// Refuses a restricted client if its rule already has at least as many connections as the node
     /// has left.
-    pub(crate) fn over_share(&self, rule: Option<&ClientRule>) -> Option<CloseReason> {
+    pub(crate) fn exceeds_share(&self, rule: Option<&ClientRule>) -> Option<CloseReason> {
         let rule = rule?;
         let clients = self.clients.borrow();
         let free = self.limits.max_connections.saturating_sub(clients.len());
-        let mut own = clients
+        if clients.len() < free {
+            return None;
+        }
+
+        let same_rule = clients
             .values()
-            .filter_map(|it| it.rule.as_ref())
-            .filter(|it| it.name == rule.name);
-        let is_over = clients.len() >= free && own.nth(free.saturating_sub(1)).is_some();
-        is_over.then_some(CloseReason::TooManyConnections)
+            .filter_map(|client| client.rule.as_ref())
+            .filter(|other| other.name == rule.name);
+        // A rule's first connection is never refused here.
+        let limit = free.max(1);
+        if same_rule.take(limit).count() == limit {
+            Some(CloseReason::TooManyConnections)
+        } else {
+            None
+        }
     }
 
     /// Applies new settings to existing connections. Disconnects the clients that are no longer
@@ -78,24 +88,26 @@ impl Driver {
                 _ => guard.rule_at(key, config),
             };
 
-            let works = matches!(&client.socket_type[..], "REP" | "ROUTER")
+            let is_worker = matches!(&client.socket_type[..], "REP" | "ROUTER")
                 || client.kind.pulls()
                 || self.read(|core| {
                     core.services().serves(*id) || core.queues().works(*id) || core.has_proxy(*id)
                 });
-            let [before, now] = [&client.rule, &rule].map(|it| it.as_deref().unwrap_or(&NO_RULE));
+            let old_rule = client.rule.as_deref().unwrap_or(&NO_RULE);
+            let new_rule = rule.as_deref().unwrap_or(&NO_RULE);
+            let must_reconnect = (is_worker && old_rule.differs_for_workers(new_rule))
+                || (client.kind == ClientKind::Uplink && old_rule != new_rule);
+
             let refusal = match grant {
-                Some(grant) => grant.is_err().then_some(CloseReason::Denied),
+                _ if endpoint.is_some_and(EndpointState::connects) => None,
+                Some(Ok(_)) => None,
+                Some(Err(_)) => Some(CloseReason::Denied),
                 None => self.refusal(client.peer.ip(), key, client.server_key.as_ref()),
             };
-            let refusal = refusal.filter(|_| !endpoint.is_some_and(EndpointState::connects));
-            let loses_work = works && before.differs_for_workers(now)
-                || client.kind == ClientKind::Uplink && before != now;
-            let reason = refusal.or(loses_work.then_some(CloseReason::Denied));
-            if reason.is_some() {
-                client.handle.refused.set(reason);
-                client.handle.closing.set(true);
-                client.handle.wake.notify_one();
+            if let Some(reason) = refusal {
+                client.handle.close(reason);
+            } else if must_reconnect {
+                client.handle.close(CloseReason::Denied);
             } else if client.rule != rule {
                 client.rule.clone_from(&rule);
                 changed.push((*id, rule));
@@ -130,7 +142,7 @@ impl Driver {
         let mut refused = self.refused.borrow_mut();
         let now = self.now();
         refused.retain(|_, at| now < *at + REFUSED_AGAIN);
-        let should_log = refused.len() < MOST_REFUSED && !refused.contains_key(&(address, reason));
+        let should_log = refused.len() < MAX_REFUSED && !refused.contains_key(&(address, reason));
         if should_log {
             refused.insert((address, reason), now);
         }

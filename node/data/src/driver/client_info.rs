@@ -49,7 +49,7 @@ pub struct ClientInfo {
 pub struct Denied {
     /// The number of refused requests.
     pub count: u64,
-    /// The first distinct names that were refused, as text. There are at most `MOST_DENIED`.
+    /// The first distinct names that were refused, as text. There are at most `MAX_DENIED`.
     pub names: Vec<String>,
     /// When a refusal was last recorded for a finding. The next two fields hold the refused name
     /// and the client's rule at that time.

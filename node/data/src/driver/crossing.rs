@@ -5,7 +5,7 @@ use crate::settings::{Endpoint, MAX_RULES, SocketType};
 
 /// The maximum size of the description that an endpoint sends to another mesh. Prefixes that do not
 /// fit are left out.
-const MOST_TOLD_BYTES: usize = 2 << 10;
+const MAX_DESCRIPTION_BYTES: usize = 2 << 10;
 
 /// Which way topics cross, seen from this mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,33 +70,39 @@ impl<'a> Crossing<'a> {
     /// The description that an endpoint sends to its peer, in case the peer is a node of another
     /// mesh: the direction as the peer sees it, this cluster's name, and the prefixes. A zero byte
     /// ends each field.
-    pub(crate) fn told_by(endpoint: &Endpoint, cluster: &str) -> String {
+    pub(crate) fn describe(endpoint: &Endpoint, cluster: &str) -> String {
         let Some(direction) = Direction::of(endpoint) else {
             return String::new();
         };
-        let mut told = format!("{}\0{cluster}\0", direction.opposite().name());
+        let mut description = format!("{}\0{cluster}\0", direction.opposite().name());
         for prefix in endpoint.program_prefixes() {
-            if told.len() + prefix.len() < MOST_TOLD_BYTES && !prefix.contains('\0') {
-                told.extend([prefix, "\0"]);
+            if description.len() + prefix.len() < MAX_DESCRIPTION_BYTES && !prefix.contains('\0') {
+                description.extend([prefix, "\0"]);
             }
         }
-        told
+        description
     }
 
     /// Announces the topics that an endpoint of another mesh has described. See
-    /// [`Crossing::told_by`].
-    pub(crate) fn mirror(driver: &'a Driver, told: &[u8]) -> Option<Self> {
-        let told = str::from_utf8(told)
+    /// [`Crossing::describe`].
+    pub(crate) fn mirror(driver: &'a Driver, description: &[u8]) -> Option<Self> {
+        let description = str::from_utf8(description)
             .ok()
-            .filter(|it| it.len() <= MOST_TOLD_BYTES)?;
-        let fields: Vec<&str> = told.split_terminator('\0').take(2 + MAX_RULES).collect();
+            .filter(|it| it.len() <= MAX_DESCRIPTION_BYTES)?;
+        let fields: Vec<&str> = description
+            .split_terminator('\0')
+            .take(2 + MAX_RULES)
+            .collect();
         let [direction, cluster, prefixes @ ..] = &fields[..] else {
             return None;
         };
         let direction = [Direction::Import, Direction::Export]
             .into_iter()
             .find(|it| it.name() == *direction)?;
-        (cluster.len() <= 64).then(|| Self::new(driver, direction, cluster, prefixes))
+        if cluster.len() > 64 {
+            return None;
+        }
+        Some(Self::new(driver, direction, cluster, prefixes))
     }
 
     /// Whether all reachable members have received the announcements.

@@ -106,7 +106,10 @@ impl Driver {
         let link = links.get(&(peer, Side::Dialed))?;
         Some(Access {
             address: link.address.get()?,
-            keys: link.key.get().and(self.guards.borrow().to_nodes()),
+            keys: match link.key.get() {
+                Some(_) => self.guards.borrow().to_nodes(),
+                None => None,
+            },
         })
     }
 
@@ -114,7 +117,10 @@ impl Driver {
     pub fn relayed_links(&self) -> BTreeMap<String, String> {
         let dialing = self.dialing.borrow();
         let name = |peer| Some(dialing.target(peer)?.name.clone());
-        let names = |peer| name(dialing.relay_of(peer)?).and_then(|it| Some((name(peer)?, it)));
+        let names = |peer| {
+            let relay = dialing.relay_of(peer)?;
+            Some((name(peer)?, name(relay)?))
+        };
         dialing.peers().filter_map(names).collect()
     }
 }

@@ -21,9 +21,10 @@ pub(crate) async fn report(driver: Rc<Driver>) {
         // at the same time.
         driver.second.notified().await;
         let changes = driver.read(|core| core.rules().changes());
-        if std::mem::replace(&mut seen, changes) == changes {
+        if changes == seen {
             continue;
         }
+        seen = changes;
 
         if driver.uplink.borrow().settings.is_edge() {
             tokio::time::sleep(SPREADING).await;

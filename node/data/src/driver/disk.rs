@@ -6,7 +6,7 @@ use tokio::sync::{Notify, oneshot};
 use zmesh_core::disk::Rows;
 
 use super::Driver;
-use super::turn::USUAL;
+use super::turn::USUAL_TURN;
 use crate::disk::Writer;
 use crate::report;
 
@@ -33,8 +33,10 @@ impl Driver {
     /// Asks the disk thread to verify its files now, if this node stops with the only copy of its
     /// data on its disk.
     pub fn verify_last_disk(&self) -> Option<oneshot::Receiver<()>> {
-        let is_last = self.read(|core| core.mesh().stops_on_disk());
-        self.storage.as_ref().filter(|_| is_last)?.writer.verify()
+        if !self.read(|core| core.mesh().stops_on_disk()) {
+            return None;
+        }
+        self.storage.as_ref()?.writer.verify()
     }
 
     /// Tells the core whether the disk has lost data that was already synced. Returns `true` if so.
@@ -88,7 +90,7 @@ async fn write_batches(driver: &Driver, writer: &Writer, due: &Notify) {
 
         let start = driver.now();
         let mut next = driver.input(|core, now| core.take_batch(now));
-        was_long = driver.now() >= start + USUAL;
+        was_long = driver.now() >= start + USUAL_TURN;
         while let Some(batch) = next {
             let Some(written) = writer.write(batch).await else {
                 return tracing::error!("the disk thread has ended: this is a bug");

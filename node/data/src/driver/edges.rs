@@ -54,13 +54,10 @@ impl Driver {
     }
 
     pub(crate) fn close_uplink(&self) {
-        for (id, _) in self
-            .clients
-            .borrow()
-            .iter()
-            .filter(|it| self.is_own_uplink(&it.1.kind))
-        {
-            self.disconnect_client(*id, CloseReason::Leaving);
+        for (id, client) in self.clients.borrow().iter() {
+            if self.is_own_uplink(&client.kind) {
+                self.disconnect_client(*id, CloseReason::Leaving);
+            }
         }
     }
 
@@ -74,9 +71,15 @@ impl Driver {
             (Vec::from_iter(all), core.uplink())
         });
         let is_online = |it: &report::Edge| it.state == "online";
-        let lag =
-            |it: &report::Edge| report::EdgeWait::behind(&it.waiting).map(|it| it.seconds as u64);
-        all.sort_by_key(|it| (is_online(it), it.backlog.refused == 0, lag(it).is_none()));
+        let lag = |edge: &report::Edge| {
+            report::EdgeWait::behind(&edge.waiting).map(|wait| wait.seconds as u64)
+        };
+        // `false` sorts first, so the list begins with the edges that have problems.
+        all.sort_by_key(|edge| {
+            let has_no_refusals = edge.backlog.refused == 0;
+            let keeps_up = lag(edge).is_none();
+            (is_online(edge), has_no_refusals, keeps_up)
+        });
 
         let offline = all.iter().filter(|it| !is_online(it));
         let behind = all.iter().filter(|it| lag(it).is_some());
@@ -126,18 +129,23 @@ impl Driver {
 
     fn describe_uplink(&self, status: UplinkStatus) -> report::Uplink {
         let (holder, hub_node) = status.route.unzip();
+        let is_holder = holder == Some(self.me.instance);
+        let uplink = self.uplink.borrow();
         report::Uplink {
             name: status.name,
-            local: self.uplink.borrow().settings.local.clone(),
+            local: uplink.settings.local.clone(),
             state: state(holder.is_some()),
             state_seconds: self.now().saturating_sub(status.since).as_secs_f64(),
             hub_node,
-            holder: holder == Some(self.me.instance),
+            holder: is_holder,
             rtt_us: status.round_trip.map(|it| it.as_micros() as u64),
             backlog: backlog(status.backlog, status.messages),
             waiting: status.waits.iter().map(describe_wait).collect(),
-            broken_routes: (self.uplink.borrow().broken_routes.clone())
-                .filter(|_| holder == Some(self.me.instance)),
+            broken_routes: if is_holder {
+                uplink.broken_routes.clone()
+            } else {
+                None
+            },
             outbox_full: status.is_outbox_full,
             overflow_total: status.overflowed,
             denied: status
@@ -145,12 +153,10 @@ impl Driver {
                 .iter()
                 .map(|(right, name)| format!("{} {}", right.name(), text::of(name)))
                 .collect(),
-            last_error: self
-                .uplink
-                .borrow()
-                .last_error
-                .clone()
-                .filter(|_| holder.is_none()),
+            last_error: match holder {
+                Some(_) => None,
+                None => uplink.last_error.clone(),
+            },
         }
     }
 }

@@ -27,7 +27,8 @@ pub struct EndpointState {
     /// The last prefixes of the endpoint's subscriber. A connection takes them out of here while it
     /// is open, because it may add more.
     pub(crate) former: RefCell<FormerPrefixes>,
-    state: Cell<(State, Time)>,
+    state: Cell<State>,
+    state_since: Cell<Time>,
     last_error: RefCell<Option<(String, Time)>>,
 }
 
@@ -49,7 +50,8 @@ impl EndpointState {
             is_removed: Cell::new(false),
             connections: Cell::new(0),
             former: RefCell::default(),
-            state: Cell::new((State::Down, now)),
+            state: Cell::new(State::Down),
+            state_since: Cell::new(now),
             last_error: RefCell::new(None),
         }
     }
@@ -59,14 +61,15 @@ impl EndpointState {
     }
 
     pub(crate) fn state(&self) -> State {
-        self.state.get().0
+        self.state.get()
     }
 
     /// Sets the state. Returns whether it has changed.
     pub(crate) fn enter(&self, state: State, now: Time) -> bool {
         let is_new = self.state() != state;
         if is_new {
-            self.state.set((state, now));
+            self.state.set(state);
+            self.state_since.set(now);
         }
         is_new
     }
@@ -83,7 +86,7 @@ impl EndpointState {
 
     fn report(&self, now: Time) -> report::Endpoint {
         let config = &self.config;
-        let (state, since) = self.state.get();
+        let state = self.state.get();
         let ago = |at: Time| now.saturating_sub(at).as_secs_f64();
         let (last_error, at) = self.last_error.borrow().clone().unzip();
         let tunnel = config.tunnel.as_ref().map(|_| report::Endpoint::TUNNEL);
@@ -99,7 +102,7 @@ impl EndpointState {
             prefixes: config.prefixes.clone(),
             failover: config.failover,
             state: report::Endpoint::STATES[state as usize].into(),
-            state_seconds: ago(since),
+            state_seconds: ago(self.state_since.get()),
             connections: self.connections.get(),
             last_error,
             last_error_seconds: at.map(ago),
@@ -125,30 +128,28 @@ impl Driver {
         }
     }
 
-    /// Immediately closes those connections of an endpoint whose kind matches `is_such`.
+    /// Immediately closes those connections of an endpoint whose kind matches `kind_filter`.
     pub(crate) fn close_endpoint(
         &self,
         endpoint: &Rc<EndpointState>,
-        is_such: fn(&ClientKind) -> bool,
+        kind_filter: fn(&ClientKind) -> bool,
     ) {
-        for (_, handle) in self.connections_of(endpoint, is_such) {
-            handle.refused.set(Some(CloseReason::Leaving));
-            handle.closing.set(true);
-            handle.wake.notify_one();
+        for (_, handle) in self.connections_of(endpoint, kind_filter) {
+            handle.close(CloseReason::Leaving);
         }
     }
 
     fn connections_of(
         &self,
         endpoint: &Rc<EndpointState>,
-        is_such: fn(&ClientKind) -> bool,
+        kind_filter: fn(&ClientKind) -> bool,
     ) -> Vec<(ClientId, Rc<Handle>)> {
         let clients = self.clients.borrow();
         clients
             .iter()
             .filter(|(_, client)| {
                 let own = client.endpoint.as_ref();
-                own.is_some_and(|it| Rc::ptr_eq(it, endpoint)) && is_such(&client.kind)
+                own.is_some_and(|it| Rc::ptr_eq(it, endpoint)) && kind_filter(&client.kind)
             })
             .map(|(id, it)| (*id, Rc::clone(&it.handle)))
             .collect()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use zmesh_core::names::groups::MOST_SHORT_STARTS;
 
 /// How many prefixes an endpoint remembers.
-const MOST_FORMER_PREFIXES: usize = 1000;
+const MAX_FORMER_PREFIXES: usize = 1000;
 
 /// The prefixes that a restarted program may subscribe to again.
 #[derive(Debug, Default)]
@@ -18,8 +18,10 @@ pub(crate) struct FormerPrefixes {
 
 impl FormerPrefixes {
     pub(crate) fn may_cover(&self, topic: &[u8]) -> bool {
-        let known = self.known.as_ref();
-        known.is_none_or(|all| all.iter().any(|it| topic.starts_with(it)))
+        match &self.known {
+            Some(prefixes) => prefixes.iter().any(|prefix| topic.starts_with(prefix)),
+            None => true,
+        }
     }
 
     /// The prefixes to remember after a run of the program that has ended with the subscriptions
@@ -40,7 +42,7 @@ impl FormerPrefixes {
 
     fn new(known: Option<BTreeSet<Vec<u8>>>, short_starts: usize) -> Self {
         Self {
-            known: known.filter(|it| it.len() <= MOST_FORMER_PREFIXES),
+            known: known.filter(|it| it.len() <= MAX_FORMER_PREFIXES),
             short_starts,
         }
     }

@@ -38,13 +38,11 @@ pub struct HttpReceiver {
 }
 
 pub fn http_channel() -> (HttpSender, HttpReceiver) {
-    let probes = mpsc::channel(BACKLOG);
-    let others = mpsc::channel(BACKLOG);
+    let (probes, received_probes) = mpsc::channel(BACKLOG);
+    let (others, received_others) = mpsc::channel(BACKLOG);
     let receiver = HttpReceiver {
-        probes: probes.1,
-        others: others.1,
+        probes: received_probes,
+        others: received_others,
     };
-    let probes = probes.0;
-    let others = others.0;
     (HttpSender { probes, others }, receiver)
 }

@@ -47,9 +47,9 @@ pub(crate) struct Incomplete {
     pub(crate) freed: Notify,
 }
 
-/// The incomplete message of one client.
+/// The part of the budget that one client's incomplete message takes.
 #[derive(Debug)]
-pub(crate) struct Hold<'a> {
+pub(crate) struct Reservation<'a> {
     all: &'a Incomplete,
     /// Restricted clients get a smaller budget.
     is_restricted: bool,
@@ -61,10 +61,11 @@ pub(crate) struct Hold<'a> {
     is_waiting: bool,
     is_throttled: bool,
     /// Whether the client has waited or been throttled since this message began.
-    was_held: bool,
-    /// The value of `bytes` when the client last made progress, and the number of checks since
-    /// then.
-    progress: (usize, u32),
+    was_paused: bool,
+    /// The value of `bytes` when the client last made progress.
+    progress_bytes: usize,
+    /// The number of checks since the client last made progress.
+    stalled_checks: u32,
 }
 
 impl Incomplete {
@@ -85,7 +86,7 @@ impl Incomplete {
     }
 }
 
-impl<'a> Hold<'a> {
+impl<'a> Reservation<'a> {
     pub(crate) fn new(all: &'a Incomplete, is_restricted: bool) -> Self {
         Self {
             all,
@@ -95,8 +96,9 @@ impl<'a> Hold<'a> {
             need: 0,
             is_waiting: false,
             is_throttled: false,
-            was_held: false,
-            progress: (0, 0),
+            was_paused: false,
+            progress_bytes: 0,
+            stalled_checks: 0,
         }
     }
 
@@ -123,8 +125,9 @@ impl<'a> Hold<'a> {
 
         if self.is_large() && (is_next || !is_large) {
             self.number = 0;
-            self.progress = (0, 0);
-            self.was_held = false;
+            self.progress_bytes = 0;
+            self.stalled_checks = 0;
+            self.was_paused = false;
             all.freed.notify_waiters();
         }
 
@@ -173,15 +176,19 @@ impl<'a> Hold<'a> {
     /// waiting clients alone already take too much memory.
     pub(crate) fn may_grow(&mut self) -> Result<bool, CloseReason> {
         let fits = !self.counts() || self.fits()?;
-        self.was_held |= !fits || self.is_throttled && self.is_large();
+        if !fits || (self.is_throttled && self.is_large()) {
+            self.was_paused = true;
+        }
         self.set_waiting(!fits);
         Ok(fits)
     }
 
     fn fits(&self) -> Result<bool, CloseReason> {
         let held = self.all.held.borrow();
-        let Some((_, oldest)) = held.first_key_value().filter(|it| *it.0 != self.number) else {
-            return Ok(true);
+        let oldest = match held.first_key_value() {
+            Some((&number, &bytes)) if number != self.number => bytes,
+            // The oldest message is always read.
+            _ => return Ok(true),
         };
 
         let others = self.all.bytes.get() - oldest - self.bytes;
@@ -192,8 +199,9 @@ impl<'a> Hold<'a> {
         };
         let fits = others + self.need <= limit;
         // Only a message that has just begun is given up.
-        let has_begun = self.was_held || self.bytes >= BEGUN_BYTES;
-        if fits || has_begun || self.all.waiting.get() * READ_BYTES < limit {
+        let is_under_way = self.was_paused || self.bytes >= BEGUN_BYTES;
+        let has_room_to_wait = self.all.waiting.get() * READ_BYTES < limit;
+        if fits || is_under_way || has_room_to_wait {
             Ok(fits)
         } else {
             Err(CloseReason::IncompleteMessage)
@@ -201,21 +209,25 @@ impl<'a> Hold<'a> {
     }
 
     fn set_waiting(&mut self, is_waiting: bool) {
-        let was = usize::from(std::mem::replace(&mut self.is_waiting, is_waiting));
-        let waiting = &self.all.waiting;
-        waiting.set(waiting.get() - was + usize::from(is_waiting));
+        if is_waiting && !self.is_waiting {
+            self.all.waiting.update(|count| count + 1);
+        } else if !is_waiting && self.is_waiting {
+            self.all.waiting.update(|count| count - 1);
+        }
+        self.is_waiting = is_waiting;
     }
 
     /// Fails if other clients wait while this client does not send the rest of its message. Call
     /// this twice a second.
     pub(crate) fn check(&mut self, is_read: bool) -> Result<(), CloseReason> {
-        let (bytes, checks) = self.progress;
-        self.progress = if !is_read || self.bytes >= bytes + READ_BYTES {
-            (self.bytes, 0)
+        if !is_read || self.bytes >= self.progress_bytes + READ_BYTES {
+            self.progress_bytes = self.bytes;
+            self.stalled_checks = 0;
         } else {
-            (bytes, checks.saturating_add(1))
-        };
-        if self.progress.1 >= STALLED_CHECKS && self.all.waiting.get() > 0 {
+            self.stalled_checks = self.stalled_checks.saturating_add(1);
+        }
+
+        if self.stalled_checks >= STALLED_CHECKS && self.all.waiting.get() > 0 {
             Err(CloseReason::IncompleteMessage)
         } else {
             Ok(())
@@ -223,7 +235,7 @@ impl<'a> Hold<'a> {
     }
 }
 
-impl Drop for Hold<'_> {
+impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         self.set_waiting(false);
         self.update(Partial::default(), true);
@@ -236,21 +248,25 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    fn begun(all: &Incomplete, bytes: usize, need: usize) -> Hold<'_> {
-        let mut hold = Hold::new(all, false);
-        hold.update(Partial { bytes, need }, false);
-        hold
+    fn begun(all: &Incomplete, bytes: usize, need: usize) -> Reservation<'_> {
+        let mut reservation = Reservation::new(all, false);
+        reservation.update(Partial { bytes, need }, false);
+        reservation
     }
 
     #[test]
     fn messages_beyond_the_budget_complete_one_at_a_time_in_their_order() {
         let all = Incomplete::new(8 * MIB);
-        let mut holds: Vec<Hold<'_>> = (0..5).map(|it| begun(&all, 100 + it, 60 * MIB)).collect();
-        while !holds.is_empty() {
-            let read: Vec<bool> = holds.iter_mut().map(|it| it.may_grow().unwrap()).collect();
+        let mut reservations: Vec<Reservation<'_>> =
+            (0..5).map(|it| begun(&all, 100 + it, 60 * MIB)).collect();
+        while !reservations.is_empty() {
+            let read: Vec<bool> = reservations
+                .iter_mut()
+                .map(|it| it.may_grow().unwrap())
+                .collect();
             assert_eq!(read.iter().rposition(|it| *it), Some(0));
             assert_eq!(begun(&all, 100, MIB).may_grow(), Ok(true));
-            holds.remove(0);
+            reservations.remove(0);
         }
         assert_eq!((all.bytes.get(), all.read_limit()), (0, None));
     }
@@ -300,38 +316,38 @@ mod tests {
     #[test]
     fn the_messages_of_others_delay_a_client_but_do_not_disconnect_it() {
         let all = Incomplete::new(8 * MIB);
-        let _others: Vec<Hold<'_>> = (0..24).map(|_| begun(&all, MIB - 1, MIB)).collect();
+        let _others: Vec<Reservation<'_>> = (0..24).map(|_| begun(&all, MIB - 1, MIB)).collect();
         for is_restricted in [false, true] {
-            let mut hold = Hold::new(&all, is_restricted);
-            hold.update(
+            let mut reservation = Reservation::new(&all, is_restricted);
+            reservation.update(
                 Partial {
                     bytes: 100,
                     need: 2 * MIB,
                 },
                 false,
             );
-            assert_eq!(hold.may_grow(), Ok(false));
+            assert_eq!(reservation.may_grow(), Ok(false));
         }
     }
 
     #[test]
     fn waiting_clients_have_a_limit_which_restricted_ones_reach_first() {
         let admitted = |is_restricted| {
-            let (all, mut holds) = (Incomplete::new(8 * MIB), Vec::new());
+            let (all, mut reservations) = (Incomplete::new(8 * MIB), Vec::new());
             loop {
-                let mut hold = Hold::new(&all, is_restricted);
-                hold.update(
+                let mut reservation = Reservation::new(&all, is_restricted);
+                reservation.update(
                     Partial {
                         bytes: READ_BYTES,
                         need: 60 * MIB,
                     },
                     false,
                 );
-                if hold.may_grow().is_err() {
+                if reservation.may_grow().is_err() {
                     assert_eq!(begun(&all, 100, MIB).may_grow(), Ok(true));
                     return all.bytes.get() / MIB;
                 }
-                holds.push(hold);
+                reservations.push(reservation);
             }
         };
         assert_eq!([admitted(false), admitted(true)], [8, 2]);

@@ -11,7 +11,7 @@ use crate::keys::PublicKey;
 impl Driver {
     /// Starts all work that is due once a second. If each link and task had its own timer, an idle
     /// node and its peers would wake up for every timer.
-    pub(crate) fn ring_second(&self) {
+    pub(crate) fn tick_second(&self) {
         self.second.notify_waiters();
         for handle in self.links.borrow().values() {
             handle.is_ping_due.set(true);

@@ -10,7 +10,7 @@ impl Driver {
     /// own.
     pub fn tables(&self) -> Vec<Usage> {
         let mut tables = self.read(Core::tables);
-        tables.push(Usage::new("read_ahead", self.ahead.get(), self.most_ahead));
+        tables.push(Usage::new("read_ahead", self.ahead.get(), self.max_ahead));
         tables.push(self.incomplete.usage());
         tables.push(self.sealed.usage());
         let tunnels = self.tunnels.ahead_bytes().get();

@@ -22,7 +22,7 @@ use crate::settings::SHOWN_BYTES;
 use crate::zmtp::CloseReason;
 
 /// How many refused names are kept for each client and permission.
-const MOST_DENIED: usize = 5;
+const MAX_DENIED: usize = 5;
 
 const NOTE_DENIAL_EVERY: Time = Time::from_secs(1);
 
@@ -32,8 +32,8 @@ const EVICTING: &str = "the last values exceed kept-size, so new ones evict the 
 impl Driver {
     pub(super) fn act_on(&self, core: &Core, output: Output) {
         match output {
-            Output::Client(id) => self.wake_client(id, false),
-            Output::CloseClient(id) => self.wake_client(id, true),
+            Output::Client(id) => self.wake_client(id),
+            Output::CloseClient(id) => self.close_client(id),
             Output::Replaced(id) => self.replace_client(core, id),
             Output::Link(peer) => self.wake_link(peer, Side::Dialed),
             Output::Accepted(peer) => self.wake_link(peer, Side::Accepted),
@@ -104,7 +104,7 @@ impl Driver {
         if let Some(client) = self.clients.borrow().get(&id) {
             client.handle.refused.set(Some(reason));
         }
-        self.wake_client(id, true);
+        self.close_client(id);
     }
 
     /// Disconnects a subscriber whose name a newer connection has taken.
@@ -112,8 +112,9 @@ impl Driver {
         // A client that subscribes to `$zmesh.term` can have several connections to one node on
         // purpose.
         let is_spare = core.router().subscribes(id, TERM_TOPIC);
-        let stats = core.router().client_stats(id).filter(|_| !is_spare);
-        if let Some((name, _)) = stats.and_then(|it| it.name)
+        if !is_spare
+            && let Some(stats) = core.router().client_stats(id)
+            && let Some((name, _)) = stats.name
             && let Some(client) = self.clients.borrow().get(&id)
         {
             let refusal = Refusal::Replaced(text::of(&name), client.peer.to_string());
@@ -133,7 +134,7 @@ impl Driver {
         let denied = client.denied.entry(right).or_default();
         denied.count += 1;
         let shown = || text::of(&name[..name.len().min(SHOWN_BYTES)]);
-        if denied.names.len() < MOST_DENIED {
+        if denied.names.len() < MAX_DENIED {
             let name = shown();
             if !denied.names.contains(&name) {
                 denied.names.push(name);

@@ -10,14 +10,18 @@ use super::Driver;
 
 /// How long a connection must be idle before it can lose its permit. Until then, another request is
 /// likely, and would race with the close.
-const LEAST_IDLE: Duration = Duration::from_millis(500);
+const MIN_IDLE: Duration = Duration::from_millis(500);
 
 /// The HTTP connections that wait for another request, the longest idle first.
 #[derive(Default)]
 pub(crate) struct IdleConnections(Mutex<BTreeMap<IdleKey, Idle>>);
 
-/// The time at which a connection became idle, and the memory address of its [`HttpPermit`].
-type IdleKey = (Instant, usize);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct IdleKey {
+    since: Instant,
+    /// The memory address of the connection's [`HttpPermit`], which makes the key unique.
+    address: usize,
+}
 
 struct Idle {
     permit: OwnedSemaphorePermit,
@@ -57,7 +61,7 @@ impl IdleConnections {
     fn evict(&self) -> Option<OwnedSemaphorePermit> {
         let idle = lock(&self.0)
             .first_entry()
-            .filter(|it| it.key().0.elapsed() >= LEAST_IDLE)?
+            .filter(|it| it.key().since.elapsed() >= MIN_IDLE)?
             .remove();
         (idle.close)();
         Some(idle.permit)
@@ -86,7 +90,10 @@ impl HttpPermit {
         let mut state = lock(&self.state);
         *state = match state.take() {
             Some(State::Busy(permit)) if !self.is_reserved => {
-                let key = (Instant::now(), Arc::as_ptr(self).addr());
+                let key = IdleKey {
+                    since: Instant::now(),
+                    address: Arc::as_ptr(self).addr(),
+                };
                 let close = Box::new(close);
                 lock(&self.idle.0).insert(key, Idle { permit, close });
                 Some(State::Idle(key))

@@ -22,7 +22,8 @@ pub struct TunnelTasks {
     ahead_bytes: Cell<usize>,
     busy_until: Cell<Time>,
     dial_due: Notify,
-    bytes: Cell<[u64; 2]>,
+    read_bytes: Cell<u64>,
+    written_bytes: Cell<u64>,
 }
 
 /// A connection of a tunnel that this node must dial.
@@ -75,13 +76,13 @@ impl TunnelTasks {
     }
 
     pub(crate) fn count(&self, read: usize, written: usize) {
-        let add = |all: [u64; 2]| [all[0] + read as u64, all[1] + written as u64];
-        self.bytes.set(add(self.bytes.get()));
+        self.read_bytes.update(|bytes| bytes + read as u64);
+        self.written_bytes.update(|bytes| bytes + written as u64);
     }
 
     /// The bytes that were read from programs, and written to them.
     pub fn bytes(&self) -> [u64; 2] {
-        self.bytes.get()
+        [self.read_bytes.get(), self.written_bytes.get()]
     }
 
     pub fn connections(&self) -> usize {

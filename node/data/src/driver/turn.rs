@@ -11,7 +11,7 @@ use super::Driver;
 const READS: usize = 4;
 
 /// The number of reads in a turn whose messages go to many different subscribers.
-const MOST_READS: usize = 32;
+const MAX_READS: usize = 32;
 
 /// After a turn, each subscriber that got messages costs one system call to write them. While
 /// subscribers have fewer than this many bytes on average, these calls take more time than
@@ -19,11 +19,11 @@ const MOST_READS: usize = 32;
 const WRITE_BYTES: u64 = 8 << 10;
 
 /// A turn ends after this time in any case. One read can contain ten thousand subscriptions.
-const LONGEST: Time = Time::from_millis(20);
+const LONGEST_TURN: Time = Time::from_millis(20);
 
 /// A turn ends after this time, unless going on would save writes. Reads that carry pieces of
 /// replicas take long, and an ack has to wait for several turns at each node.
-pub(super) const USUAL: Time = Time::from_millis(4);
+pub(super) const USUAL_TURN: Time = Time::from_millis(4);
 
 /// How many subscriptions of closed connections are cancelled in one turn. That takes a few
 /// milliseconds.
@@ -43,10 +43,10 @@ pub(crate) struct ReadTurn {
 /// The messages that a connection has taken from the core for one write.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Taken {
-    pub(crate) is_any: bool,
+    pub(crate) has_messages: bool,
     /// Whether the core has no more messages. The core wakes the connection when it has new ones,
     /// so one pass for each wake-up is enough.
-    pub(crate) is_all: bool,
+    pub(crate) is_exhausted: bool,
 }
 
 /// What the data thread has done since its start.
@@ -71,7 +71,7 @@ impl ReadTurn {
 
     /// Whether the sockets should be polled before the connection goes on.
     pub(crate) fn is_long(&self, driver: &Driver) -> bool {
-        driver.now() >= self.start.time + USUAL
+        driver.now() >= self.start.time + USUAL_TURN
     }
 
     fn count_read(&mut self, now: Totals) -> bool {
@@ -79,12 +79,12 @@ impl ReadTurn {
         let woken = now.woken_clients - self.start.woken_clients;
         let bytes = now.matched_bytes - self.start.matched_bytes;
         let has_small_writes = bytes > 0 && bytes < woken * WRITE_BYTES;
-        let (most, time) = if has_small_writes {
-            (MOST_READS, LONGEST)
+        let (max_reads, max_time) = if has_small_writes {
+            (MAX_READS, LONGEST_TURN)
         } else {
-            (READS, USUAL)
+            (READS, USUAL_TURN)
         };
-        self.reads < most && now.time < self.start.time + time
+        self.reads < max_reads && now.time < self.start.time + max_time
     }
 }
 
@@ -106,11 +106,11 @@ impl Driver {
         for _ in (FEW_PREFIXES..count).step_by(ENDING_PREFIXES) {
             let _turn = self.unsubscribing.lock().await;
             self.input(|core, now| {
-                let some = core
+                let prefixes = core
                     .router()
                     .separable_prefixes(client)
                     .take(ENDING_PREFIXES);
-                for prefix in some.map(<[u8]>::to_vec).collect::<Vec<_>>() {
+                for prefix in prefixes.map(<[u8]>::to_vec).collect::<Vec<_>>() {
                     core.handle(Input::Unsubscribe(client, &prefix), now);
                 }
             });
@@ -163,12 +163,12 @@ mod tests {
     #[test]
     fn a_turn_goes_on_while_many_subscribers_have_few_messages_each() {
         assert_eq!(reads(Time::ZERO, READ_BYTES, 256), 8);
-        assert_eq!(reads(Time::ZERO, READ_BYTES, 10_000), MOST_READS);
+        assert_eq!(reads(Time::ZERO, READ_BYTES, 10_000), MAX_READS);
     }
 
     #[test]
     fn slow_reads_end_a_turn() {
-        assert_eq!(reads(USUAL, 0, 0), 1);
-        assert_eq!(reads(LONGEST / 10, READ_BYTES, 10_000), 10);
+        assert_eq!(reads(USUAL_TURN, 0, 0), 1);
+        assert_eq!(reads(LONGEST_TURN / 10, READ_BYTES, 10_000), 10);
     }
 }

@@ -67,7 +67,8 @@ fn register(endpoint: &EndpointState, bound: Bound) -> Result<Listener, String> 
         *endpoint.address.borrow_mut() = EndpointAddress::Tcp { host, port }.to_string();
     }
 
-    match (tcp.filter(|_| endpoint.is_short_form), &config.service) {
+    let worker_address = if endpoint.is_short_form { tcp } else { None };
+    match (worker_address, &config.service) {
         (Some(address), Some(service)) => {
             tracing::info!(service, %address, "listening for REP sockets of a service");
         }

@@ -13,7 +13,7 @@ use zmesh_core::text;
 
 use super::dial::{Hosts, dial};
 use super::{FIRST_PAUSE, LAST_PAUSE, loops, report_error};
-use crate::clients::{self, Shaken};
+use crate::clients::{self, Established};
 use crate::driver::{Crossing, DrainPhase, Driver, EndpointState, Phase, State};
 use crate::keys::KeyPair;
 use crate::settings::{ENDPOINT_CREDIT, SocketType};
@@ -97,7 +97,7 @@ pub(super) async fn run(
     }
 
     tokio::select! {
-        () = direct(&driver, &endpoint, address.as_deref(), &duty) => {}
+        () = assign_duty(&driver, &endpoint, address.as_deref(), &duty) => {}
         () = driver.until_drain(DrainPhase::Senders) => {}
         _ = stopped.changed() => {}
     }
@@ -114,7 +114,7 @@ pub(super) async fn run(
 }
 
 /// Tells the dialers when to connect. With `failover`, the nodes compete for `address`.
-async fn direct(
+async fn assign_duty(
     driver: &Driver,
     endpoint: &Rc<EndpointState>,
     address: Option<&str>,
@@ -131,7 +131,7 @@ async fn direct(
         return std::future::pending().await;
     };
     loop {
-        let (holds, is_unreached) = driver.input(|core, now| {
+        let (is_elected, is_unreached) = driver.input(|core, now| {
             let mut endpoints = core.endpoints(now);
             if endpoint.connections.get() > 0 {
                 endpoints.note_connected(address);
@@ -142,17 +142,22 @@ async fn direct(
             )
         });
 
-        let next = if holds { Duty::Connect } else { Duty::StandBy };
+        let next = if is_elected {
+            Duty::Connect
+        } else {
+            Duty::StandBy
+        };
         let is_new = duty.send_if_modified(|it| std::mem::replace(it, next) != next);
-        if !holds && endpoint.connections.get() > 0 {
+        if !is_elected && endpoint.connections.get() > 0 {
             driver.close_endpoint(endpoint, |_| true);
         }
 
         // While the nodes take turns trying to connect, all of them report `Down`, so that alerts
         // see one long outage.
-        if holds && is_new || !holds && is_unreached {
+        let is_down = if is_elected { is_new } else { is_unreached };
+        if is_down {
             endpoint.enter(State::Down, driver.now());
-        } else if !holds && endpoint.enter(State::Standby, driver.now()) {
+        } else if !is_elected && endpoint.enter(State::Standby, driver.now()) {
             tracing::info!(endpoint = %endpoint.config, "an endpoint is passive");
         }
         sleep(ELECTION_EVERY).await;
@@ -179,13 +184,16 @@ impl Dialer {
                 opened = self.open(&driver) => opened,
             };
             let failure = match opened {
-                Ok((shaken, _crossing)) => self.serve(shaken).await,
+                Ok((established, _crossing)) => self.serve(established).await,
                 Err(failure) => {
                     self.hosts.skip_last();
                     Some(failure)
                 }
             };
-            match failure.filter(|_| *duty.borrow() == Duty::Connect) {
+            if *duty.borrow() != Duty::Connect {
+                continue;
+            }
+            match failure {
                 Some(Failure::Absent(error)) => {
                     pause = FIRST_PAUSE;
                     self.report(error);
@@ -217,18 +225,18 @@ impl Dialer {
     }
 
     /// Serves the connection until it ends, or until it asks for another connection to be opened.
-    async fn serve(&mut self, mut shaken: Shaken) -> Option<Failure> {
+    async fn serve(&mut self, mut established: Established) -> Option<Failure> {
         let driver = Rc::clone(&self.driver);
         let endpoint = Rc::clone(&self.endpoint);
         if endpoint.enter(State::Connected, driver.now()) {
-            let peer = &shaken.peer;
+            let peer = &established.peer;
             tracing::info!(endpoint = %endpoint.config, %peer, "an endpoint is connected");
         }
 
         let (successor, is_wanted) = oneshot::channel();
-        shaken.successor = Some(successor);
+        established.successor = Some(successor);
         let session = spawn_local(async move {
-            let reason = clients::serve_dialed(&driver, shaken).await;
+            let reason = clients::serve_dialed(&driver, established).await;
             if endpoint.connections.get() == 0 && endpoint.state() == State::Connected {
                 endpoint.enter(State::Down, driver.now());
             }
@@ -252,7 +260,7 @@ impl Dialer {
     async fn open<'a>(
         &mut self,
         driver: &'a Driver,
-    ) -> Result<(Shaken, Option<Crossing<'a>>), Failure> {
+    ) -> Result<(Established, Option<Crossing<'a>>), Failure> {
         let connected = dial(&self.endpoint.config.address, &mut self.hosts).await;
         let (mut stream, peer) = connected.map_err(|error| {
             let text = format!("{error}: {}", remedy(&error));
@@ -263,15 +271,18 @@ impl Dialer {
         })?;
 
         let endpoint = &self.endpoint;
-        let told = Crossing::told_by(&endpoint.config, &driver.me.cluster);
-        let properties = [(ENDPOINT, told.as_bytes())];
+        let description = Crossing::describe(&endpoint.config, &driver.me.cluster);
+        let properties = [(ENDPOINT, description.as_bytes())];
         let own = clients::counterpart(endpoint.config.socket.unwrap_or(SocketType::Pub));
         let login = endpoint.config.login();
         let security = login.map_or_else(|| self.keys.clone().into(), Security::Plain);
-        let shaken = handshake::connect_with(&mut stream, own, &properties, security);
-        let shaken = timeout(driver.limits.handshake_timeout, shaken).await;
-        let shaken = shaken.map_err(|_| "no ZeroMQ socket answers at this address".to_string())?;
-        let (remote, cipher, metadata) = shaken.map_err(|error| self.explain(&error))?;
+        let connecting = handshake::connect_with(&mut stream, own, &properties, security);
+        let Ok(result) = timeout(driver.limits.handshake_timeout, connecting).await else {
+            return Err(Failure::Lasting(
+                "no ZeroMQ socket answers at this address".into(),
+            ));
+        };
+        let (remote, cipher, metadata) = result.map_err(|error| self.explain(&error))?;
 
         let admitted = clients::admit(Some(endpoint), &remote.socket_type, None);
         let socket_type = text::of(remote.socket_type.as_bytes());
@@ -295,7 +306,7 @@ impl Dialer {
         }
 
         let crossing = loops::announce(driver, &endpoint.config, &metadata).await?;
-        let shaken = Shaken {
+        let established = Established {
             is_lossy: remote.socket_type == "PUB",
             endpoint: Some(Rc::clone(endpoint)),
             stream: stream.into(),
@@ -303,11 +314,11 @@ impl Dialer {
             cipher,
             remote,
             kind,
-            told: None,
+            description: None,
             web: None,
             successor: None,
         };
-        Ok((shaken, crossing))
+        Ok((established, crossing))
     }
 
     fn explain(&self, error: &HandshakeError) -> Failure {

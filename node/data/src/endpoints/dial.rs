@@ -63,7 +63,7 @@ impl Hosts {
             self.sockets = found;
         }
 
-        let patience = if self.sockets.is_empty() {
+        let time_limit = if self.sockets.is_empty() {
             LOOKUP_TIMEOUT
         } else {
             REFRESH_TIMEOUT
@@ -73,7 +73,7 @@ impl Hosts {
             tokio::spawn(async { lookup_host(name).await.map(Vec::from_iter) })
         });
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "no name server answers");
-        let found = timeout(patience, lookup).await.map_err(late)?;
+        let found = timeout(time_limit, lookup).await.map_err(late)?;
         self.lookup = None;
         self.sockets = found??;
         Ok(())

@@ -18,7 +18,7 @@ use crate::zmtp::greeting::{CLUSTER, INSTANCE, property_of};
 const POLL: Duration = Duration::from_millis(50);
 
 /// Limits the wait, because a member that hangs must not keep the endpoint down.
-const MOST_POLLS: u32 = 60;
+const MAX_POLLS: u32 = 60;
 
 const OWN_MESH: &str =
     "this is a node of the same mesh, so topics would go in a loop: remove the endpoint";
@@ -32,7 +32,7 @@ pub(super) async fn announce<'a>(
 ) -> Result<Option<Crossing<'a>>, String> {
     let property = |name| String::from_utf8(property_of(metadata, name)?).ok();
     let cluster = property(CLUSTER).filter(|it| it.len() <= 64);
-    let Some((direction, cluster)) = Direction::of(endpoint).zip(cluster) else {
+    let (Some(direction), Some(cluster)) = (Direction::of(endpoint), cluster) else {
         return Ok(None);
     };
     let node = property(INSTANCE).and_then(|it| it.parse().ok());
@@ -43,7 +43,7 @@ pub(super) async fn announce<'a>(
     let prefixes = endpoint.mesh_prefixes();
     refuse_loop(driver, direction.opposite(), &cluster, &prefixes)?;
     let crossing = Crossing::new(driver, direction, &cluster, &prefixes);
-    for _ in 0..MOST_POLLS {
+    for _ in 0..MAX_POLLS {
         let was_known = crossing.is_known();
         tokio::time::sleep(POLL).await;
         if was_known {

@@ -20,6 +20,7 @@ use self::loops::{LOOP, fingerprint};
 use super::{REMOVAL_TIMEOUT, bind, connect};
 use crate::driver::{DrainPhase, Driver, EndpointState, Phase, State};
 use crate::listen::Bound;
+use crate::settings::Role;
 use crate::zmtp::stream::{Peer, Stream};
 
 /// How often the reported state of a tunnel is updated.
@@ -70,7 +71,7 @@ pub(super) async fn run(
 }
 
 /// Why a client has no connection to the server.
-enum Undialed {
+enum DialError {
     /// The server is unavailable for now, and the client keeps waiting.
     NoServer(String),
     /// Only an operator can help.
@@ -88,8 +89,8 @@ pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
                 let at_node = |text| format!("at {}: {text}", driver.me.name);
                 driver.tunnel(|tunnels| {
                     match error {
-                        Undialed::NoServer(text) => tunnels.close(id, Some(&at_node(text))),
-                        Undialed::Refused(text) => tunnels.refuse(id, &at_node(text.into())),
+                        DialError::NoServer(text) => tunnels.close(id, Some(&at_node(text))),
+                        DialError::Refused(text) => tunnels.refuse(id, &at_node(text.into())),
                     }
                     tunnels.remove(id)
                 });
@@ -98,24 +99,24 @@ pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
     }
 }
 
-async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result<(), Undialed> {
-    let is_it =
+async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result<(), DialError> {
+    let offers_name =
         |it: &&Rc<EndpointState>| it.connects() && it.config.tunnel.as_deref() == Some(name);
-    let tunnel = driver.endpoints.borrow().iter().find(is_it).cloned();
-    let tunnel = tunnel.ok_or(Undialed::Refused(
+    let tunnel = driver.endpoints.borrow().iter().find(offers_name).cloned();
+    let tunnel = tunnel.ok_or(DialError::Refused(
         "this node serves the names with the same part before the slash, but lacks this one: \
          add its [[tunnel]] there",
     ))?;
     if tunnel.is_removed.get() {
-        return Err(Undialed::NoServer("the node is stopping".into()));
+        return Err(DialError::NoServer("the node is stopping".into()));
     } else if driver.tunnels.has_dialed(client) {
         tunnel.enter(State::Down, driver.now());
         report(driver, &tunnel, LOOP);
-        return Err(Undialed::Refused(LOOP));
+        return Err(DialError::Refused(LOOP));
     }
 
     let permit = permit(driver).inspect_err(|error| report(driver, &tunnel, error));
-    let _permit = permit.map_err(Undialed::Refused)?;
+    let _permit = permit.map_err(DialError::Refused)?;
     let connected = super::dial::dial(&tunnel.config.address, &mut Default::default()).await;
     let connected = connected.map_err(|it| format!("{it}: {}", connect::remedy(&it)));
     driver.tunnel(|it| it.handle_dialed(id, connected.is_ok()));
@@ -123,9 +124,9 @@ async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result
     let (stream, peer) = connected.map_err(|error| {
         tunnel.enter(State::Down, driver.now());
         report(driver, &tunnel, &error);
-        Undialed::NoServer(error)
+        DialError::NoServer(error)
     })?;
-    if let Some(own) = fingerprint(driver, name, &stream, true) {
+    if let Some(own) = fingerprint(driver, name, &stream, Role::Connect) {
         driver.tunnels.note_dialed(id, own);
     }
     tunnel.enter(State::Connected, driver.now());

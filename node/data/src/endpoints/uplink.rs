@@ -85,10 +85,12 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
     spawn_local(probes::keep_probing(Rc::clone(&driver), probes));
     let reloaded = Rc::clone(&driver.uplink.borrow().reloaded);
     while driver.drain_phase() < DrainPhase::Withdrawn {
-        let pause = match holds(&driver) {
-            true => dialer.connect().await,
-            false if *phase.borrow() == Phase::Joining => STARTING_EVERY,
-            false => ELECTION_EVERY,
+        let pause = if is_elected(&driver) {
+            dialer.connect().await
+        } else if *phase.borrow() == Phase::Joining {
+            STARTING_EVERY
+        } else {
+            ELECTION_EVERY
         };
         if timeout(pause, reloaded.notified()).await.is_ok() {
             dialer.logins.end_pause();
@@ -112,7 +114,7 @@ async fn become_ready(driver: Rc<Driver>) {
     driver.become_ready();
 }
 
-fn holds(driver: &Driver) -> bool {
+fn is_elected(driver: &Driver) -> bool {
     driver.input(|core, now| core.endpoints(now).may_connect(CONTESTED))
 }
 
@@ -158,9 +160,10 @@ impl Dialer {
     /// Connects to a hub node, and uses the connection for as long as possible. Returns the pause
     /// until the next round.
     async fn connect(&mut self) -> Duration {
-        self.former.take_if(|it| it.1.elapsed() >= UPLINK_RESUMABLE);
+        self.former
+            .take_if(|(_, ended_at)| ended_at.elapsed() >= UPLINK_RESUMABLE);
         let (target, opened) = match self.search().await {
-            Ok(_) if !holds(&self.driver) => return Duration::ZERO,
+            Ok(_) if !is_elected(&self.driver) => return Duration::ZERO,
             Ok(found) => found,
             Err(error) => return self.pause(false, error),
         };
@@ -173,13 +176,13 @@ impl Dialer {
             serve(Rc::clone(&self.driver), opened, address),
         )
         .await;
-        let was_online = served.as_ref().is_some_and(|it| it.0);
+        let was_online = served.as_ref().is_some_and(|it| it.was_online);
         self.start = Start {
             target,
             is_last: !was_online,
             shift: 0,
         };
-        let Some((_, error)) = served else {
+        let Some(UplinkEnd { error, .. }) = served else {
             tracing::info!("the hub's node leaves or has too many edges: moving to another one");
             self.former = None;
             self.failures = 0;
@@ -212,9 +215,9 @@ impl Dialer {
         } else if is_moving && self.failures == MOVE_ROUNDS {
             tracing::warn!(error, "no other node of the hub accepts the uplink yet");
         } else if !is_moving {
-            let is_news =
+            let is_new_error =
                 self.logged.len() < MAX_LOGGED_ERRORS && self.logged.insert(error.clone());
-            if is_news && driver.drain_phase() == DrainPhase::Running {
+            if is_new_error && driver.drain_phase() == DrainPhase::Running {
                 tracing::warn!(error, "the uplink is down");
             }
             driver.uplink.borrow_mut().last_error = Some(error);
@@ -253,9 +256,10 @@ impl Dialer {
                     let password = routes.settings.proxy_password.clone();
                     self.logins.note_accepted(password);
                     let took = took.saturating_sub(routes.turns.longest_wait());
-                    let patience = LAST_CHANCE + 2 * took;
-                    if let Some((former, _)) = self.former.filter(|it| it.0 != target)
-                        && let Ok(Ok((again, _))) = timeout(patience, attempt(former, true)).await
+                    let time_limit = LAST_CHANCE + 2 * took;
+                    if let Some((former, _)) = self.former
+                        && former != target
+                        && let Ok(Ok((again, _))) = timeout(time_limit, attempt(former, true)).await
                     {
                         return Ok((former, again));
                     }
@@ -291,9 +295,14 @@ fn random_offset() -> usize {
 /// addresses.
 fn summarize(addresses: &[String], errors: BTreeMap<usize, String>) -> String {
     let errors = Vec::from_iter(errors);
-    let texts = errors.chunk_by(|one, next| one.1 == next.1).map(|equal| {
-        let names: Vec<_> = equal.iter().map(|it| addresses[it.0].as_str()).collect();
-        format!("{}: {}", names.join(", "), equal[0].1)
+    let groups = errors.chunk_by(|(_, error), (_, next)| error == next);
+    let texts = groups.map(|group| {
+        let names: Vec<_> = group
+            .iter()
+            .map(|(index, _)| addresses[*index].as_str())
+            .collect();
+        let (_, error) = &group[0];
+        format!("{}: {error}", names.join(", "))
     });
     Vec::from_iter(texts).join("; ")
 }
@@ -317,12 +326,18 @@ async fn until_leaving<T: 'static>(
     ended
 }
 
-/// Serves an uplink until it ends. Returns whether the hub has accepted the connection, and why the
-/// connection has ended.
-async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> (bool, String) {
+/// How an uplink has ended.
+struct UplinkEnd {
+    /// Whether the hub had accepted the connection.
+    was_online: bool,
+    error: String,
+}
+
+/// Serves an uplink until it ends.
+async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> UplinkEnd {
     let driver = &*driver;
     let is_direct = opened.is_direct;
-    let mut session = std::pin::pin!(clients::serve_dialed(driver, opened.into_shaken()));
+    let mut session = std::pin::pin!(clients::serve_dialed(driver, opened.into_established()));
     let mut was_online = false;
     let reason = loop {
         if let Ok(reason) = timeout(ELECTION_EVERY, &mut session).await {
@@ -334,7 +349,7 @@ async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> (bool, St
             tracing::info!(hub = address, "the uplink is up");
         }
         driver.input(|core, now| core.endpoints(now).note_connected(CONTESTED));
-        if !holds(driver) {
+        if !is_elected(driver) {
             driver.close_uplink();
         }
     };
@@ -346,5 +361,8 @@ async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> (bool, St
         CloseReason::HeartbeatTimeout => "the hub does not answer: check the network".into(),
         _ => format!("the connection was lost ({})", reason.name()),
     });
-    (was_online, format!("{address}: {error}"))
+    UplinkEnd {
+        was_online,
+        error: format!("{address}: {error}"),
+    }
 }

@@ -49,13 +49,13 @@ const BEAT_TIMEOUT_MS: u64 = 1000;
 /// State that bypasses the queue: values of which only the latest counts, and commands that must
 /// not be dropped when the queue is full.
 #[derive(Default)]
-struct Marks {
-    /// When the data thread last reported its lag, in milliseconds since `born`, and the lag.
+struct Shared {
+    /// When the data thread last reported its lag, in milliseconds since `created_at`, and the lag.
     beat_ms: AtomicU64,
     lag_ms: AtomicU64,
     /// When the links were last examined, and how long each peer's link had been silent at that
     /// time.
-    signs: Mutex<Option<(Instant, BTreeMap<u64, Duration>)>>,
+    link_activity: Mutex<Option<(Instant, BTreeMap<u64, Duration>)>>,
     /// The nonces of the peers with broken links, and of those among them that gossip still hears.
     broken: Mutex<BTreeSet<u64>>,
     unlinked: Mutex<BTreeSet<u64>>,
@@ -64,19 +64,19 @@ struct Marks {
     seeds: Mutex<Option<Vec<String>>>,
     edition: Mutex<Option<u8>>,
     leaving: AtomicBool,
-    handed_on: AtomicBool,
+    handed_off: AtomicBool,
     /// The members that gossip knew at the first moment when all seeds were members.
     with_all_seeds: OnceLock<Vec<NodeId>>,
 }
 
-/// The commands that have bypassed the queue since the last call of `asked`.
-pub(super) struct Asked {
+/// The commands that have bypassed the queue since the last call of `take_pending`.
+pub(super) struct PendingCommands {
     pub(super) role: Option<Role>,
     pub(super) rules: Option<Vec<u8>>,
     pub(super) seeds: Option<Vec<String>>,
     pub(super) edition: Option<u8>,
     pub(super) leaving: bool,
-    pub(super) handed_on: bool,
+    pub(super) handed_off: bool,
 }
 
 /// Sends commands to the gossip thread, without ever blocking.
@@ -84,8 +84,8 @@ pub(super) struct Asked {
 pub struct GossipCommands {
     queue: SyncSender<Command>,
     waker: Waker,
-    marks: Arc<Marks>,
-    born: Instant,
+    shared: Arc<Shared>,
+    created_at: Instant,
 }
 
 impl GossipCommands {
@@ -100,8 +100,8 @@ impl GossipCommands {
             Self {
                 queue,
                 waker,
-                marks: Arc::default(),
-                born: Instant::now(),
+                shared: Arc::default(),
+                created_at: Instant::now(),
             },
             received,
         )
@@ -109,37 +109,37 @@ impl GossipCommands {
 
     /// Announces whether this node owns partitions.
     pub(crate) fn set_role(&self, role: Role) {
-        *lock(&self.marks.role) = Some(role);
+        *lock(&self.shared.role) = Some(role);
         self.waker.wake();
     }
 
     /// Announces rules for the members that no link reaches.
     pub(crate) fn set_rules(&self, rules: &[u8]) {
-        *lock(&self.marks.rules) = Some(rules.to_vec());
+        *lock(&self.shared.rules) = Some(rules.to_vec());
         self.waker.wake();
     }
 
     /// Replaces the seeds.
     pub fn set_seeds(&self, seeds: Vec<String>) {
-        *lock(&self.marks.seeds) = Some(seeds);
+        *lock(&self.shared.seeds) = Some(seeds);
         self.waker.wake();
     }
 
     /// Announces the edition of this node's settings.
     pub fn set_edition(&self, edition: u8) {
-        *lock(&self.marks.edition) = Some(edition);
+        *lock(&self.shared.edition) = Some(edition);
         self.waker.wake();
     }
 
     /// Announces that this node wants to hand off its partitions.
     pub(crate) fn set_leaving(&self) {
-        self.marks.leaving.store(true, Ordering::Release);
+        self.shared.leaving.store(true, Ordering::Release);
         self.waker.wake();
     }
 
     /// Announces that this node has handed off all its messages.
     pub(crate) fn set_handed_off(&self) {
-        self.marks.handed_on.store(true, Ordering::Release);
+        self.shared.handed_off.store(true, Ordering::Release);
         self.waker.wake();
     }
 
@@ -166,14 +166,16 @@ impl GossipCommands {
     /// Records that all seeds are members in this snapshot, which is about to be published.
     pub(super) fn note_all_seeds(&self, membership: &Membership) {
         let ids = || membership.members.iter().map(|it| it.member.id).collect();
-        self.marks.with_all_seeds.get_or_init(ids);
+        self.shared.with_all_seeds.get_or_init(ids);
     }
 
     /// Whether some seed had never been a member at the time of this snapshot.
-    pub(crate) fn lacks_seed(&self, membership: &Membership) -> bool {
+    pub(crate) fn is_seed_missing(&self, membership: &Membership) -> bool {
+        let Some(ids) = self.shared.with_all_seeds.get() else {
+            return true;
+        };
         let is_known = |id: &NodeId| membership.members.iter().any(|it| it.member.id == *id);
-        let members = self.marks.with_all_seeds.get();
-        !members.is_some_and(|it| it.iter().all(is_known))
+        !ids.iter().all(is_known)
     }
 
     /// Removes a member that has gone, at an operator's request.
@@ -184,34 +186,34 @@ impl GossipCommands {
     /// Reports the lag of the data thread. This costs one store, so it may be called often.
     pub(crate) fn lag(&self, lag: Duration) {
         let ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
-        self.marks.lag_ms.store(ms, Ordering::Relaxed);
-        self.marks.beat_ms.store(self.age_ms(), Ordering::Relaxed);
+        self.shared.lag_ms.store(ms, Ordering::Relaxed);
+        self.shared.beat_ms.store(self.age_ms(), Ordering::Relaxed);
     }
 
     /// Reports how long ago each peer's link last received data, keyed by the peer's nonce. This
     /// does not wake the thread, which reads the report before any decision that depends on it.
     pub(crate) fn link_activity(&self, ago: BTreeMap<u64, Duration>) {
         // The old value is freed after the lock is released.
-        let before = lock(&self.marks.signs).replace((Instant::now(), ago));
+        let before = lock(&self.shared.link_activity).replace((Instant::now(), ago));
         drop(before);
     }
 
     /// Reports the peers with broken links, and returns those that gossip still hears.
     pub(crate) fn report_broken(&self, broken: BTreeSet<u64>) -> BTreeSet<u64> {
-        *lock(&self.marks.broken) = broken;
-        lock(&self.marks.unlinked).clone()
+        *lock(&self.shared.broken) = broken;
+        lock(&self.shared.unlinked).clone()
     }
 
     /// The gossip thread's side of [`Self::report_broken`]: reports the peers that gossip still
     /// hears although their links are broken, and returns all peers with broken links.
     pub(super) fn report_unlinked(&self, unlinked: BTreeSet<u64>) -> BTreeSet<u64> {
-        *lock(&self.marks.unlinked) = unlinked;
-        lock(&self.marks.broken).clone()
+        *lock(&self.shared.unlinked) = unlinked;
+        lock(&self.shared.broken).clone()
     }
 
     /// Takes the latest report of link activity, if one has arrived since the last call.
-    pub(super) fn latest_signs(&self) -> Option<BTreeMap<u64, Duration>> {
-        let (at, mut ago) = lock(&self.marks.signs).take()?;
+    pub(super) fn take_link_activity(&self) -> Option<BTreeMap<u64, Duration>> {
+        let (at, mut ago) = lock(&self.shared.link_activity).take()?;
         let since = at.elapsed();
         for ago in ago.values_mut() {
             *ago += since;
@@ -220,7 +222,7 @@ impl GossipCommands {
     }
 
     fn age_ms(&self) -> u64 {
-        u64::try_from(self.born.elapsed().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(self.created_at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     pub(super) fn send(&self, command: Command) {
@@ -253,7 +255,7 @@ impl GossipCommands {
     }
 
     pub(super) fn latest_lag(&self) -> Duration {
-        let beat = self.marks.beat_ms.load(Ordering::Relaxed);
+        let beat = self.shared.beat_ms.load(Ordering::Relaxed);
         // Before the first report, the data thread does not exist yet.
         let silent = if beat == 0 {
             0
@@ -261,18 +263,18 @@ impl GossipCommands {
             self.age_ms().saturating_sub(beat)
         };
         let overdue = silent.saturating_sub(BEAT_TIMEOUT_MS);
-        Duration::from_millis(self.marks.lag_ms.load(Ordering::Relaxed).max(overdue))
+        Duration::from_millis(self.shared.lag_ms.load(Ordering::Relaxed).max(overdue))
     }
 
-    pub(super) fn asked(&self) -> Asked {
+    pub(super) fn take_pending(&self) -> PendingCommands {
         let take = |mark: &AtomicBool| mark.swap(false, Ordering::AcqRel);
-        Asked {
-            role: lock(&self.marks.role).take(),
-            rules: lock(&self.marks.rules).take(),
-            seeds: lock(&self.marks.seeds).take(),
-            edition: lock(&self.marks.edition).take(),
-            leaving: take(&self.marks.leaving),
-            handed_on: take(&self.marks.handed_on),
+        PendingCommands {
+            role: lock(&self.shared.role).take(),
+            rules: lock(&self.shared.rules).take(),
+            seeds: lock(&self.shared.seeds).take(),
+            edition: lock(&self.shared.edition).take(),
+            leaving: take(&self.shared.leaving),
+            handed_off: take(&self.shared.handed_off),
         }
     }
 }

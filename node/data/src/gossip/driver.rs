@@ -24,16 +24,16 @@ use crate::events::Events;
 use crate::metrics::{GOSSIP_LAG, JOINS_REFUSED};
 
 /// How many packets are processed before timers and commands get their turn.
-const PACKETS_A_WAKE: usize = 1000;
+const PACKETS_PER_TURN: usize = 1000;
 /// Counters are published at least this often.
-const PUBLISH: Duration = Duration::from_secs(1);
+const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 /// Changes of members that nothing waits for are published in batches, because the data thread
 /// reads all members each time. The interval is `PUBLISH_EACH_MEMBER` for each member, but at least
 /// `PUBLISH_SOONEST`.
 const PUBLISH_SOONEST: Duration = Duration::from_millis(20);
 const PUBLISH_EACH_MEMBER: Duration = Duration::from_millis(1);
 /// How long the announcement that this node leaves may take.
-const GOODBYE: Duration = Duration::from_millis(500);
+const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The inputs of the thread.
 pub(super) struct Inputs {
@@ -78,7 +78,7 @@ pub(super) struct Driver {
     /// The seeds as they were configured, for the log.
     seeds: Vec<String>,
     /// Whether packets were left for the next turn.
-    more: bool,
+    has_more_packets: bool,
 }
 
 /// When the next timeout of the state machine is due.
@@ -136,7 +136,7 @@ impl Driver {
             published_at: Duration::ZERO,
             stop_at: None,
             departed: false,
-            more: false,
+            has_more_packets: false,
         })
     }
 
@@ -147,7 +147,7 @@ impl Driver {
         while !self.is_over() {
             self.take_commands();
             self.take_packets();
-            self.take_notices();
+            self.take_connection_events();
 
             let now = self.now();
             if now >= self.machine.next_deadline() {
@@ -191,7 +191,11 @@ impl Driver {
         // Round up, or the thread would spin through the last fraction of a millisecond.
         let wait = until.saturating_sub(self.now()).as_micros().div_ceil(1000);
         let wait = i64::try_from(wait).unwrap_or(i64::MAX).min(1000);
-        let wait = if self.departed || self.more { 0 } else { wait };
+        let wait = if self.departed || self.has_more_packets {
+            0
+        } else {
+            wait
+        };
         if let Err(error) = self.peers.wait(&self.inputs.wake, wait) {
             tracing::debug!(%error, "waiting for gossip was interrupted");
         }
@@ -203,29 +207,29 @@ impl Driver {
         self.machine.set_lag(self.commands.latest_lag());
 
         let now = self.now();
-        if let Some(ago) = self.commands.latest_signs() {
+        if let Some(ago) = self.commands.take_link_activity() {
             let broken = self.commands.report_unlinked(self.machine.unlinked());
             self.machine.handle_broken_links(&broken, now);
             self.machine.handle_link_activity(ago, now);
         }
 
-        let asked = self.commands.asked();
-        if let Some(seeds) = asked.seeds.filter(|seeds| *seeds != self.seeds) {
+        let pending = self.commands.take_pending();
+        if let Some(seeds) = pending.seeds.filter(|seeds| *seeds != self.seeds) {
             self.set_seeds(seeds, now);
         }
-        if asked.leaving {
+        if pending.leaving {
             self.machine.set_leaving(now);
         }
-        if let Some(role) = asked.role {
+        if let Some(role) = pending.role {
             self.machine.set_role(role, now);
         }
-        if let Some(rules) = asked.rules {
+        if let Some(rules) = pending.rules {
             self.machine.set_rules(&rules, now);
         }
-        if let Some(edition) = asked.edition {
+        if let Some(edition) = pending.edition {
             self.machine.set_edition(edition, now);
         }
-        if asked.handed_on {
+        if pending.handed_off {
             self.machine.set_handed_off(now);
         }
         while let Ok(command) = self.inputs.received.try_recv() {
@@ -262,7 +266,7 @@ impl Driver {
                 }
             }
             Command::Stop => {
-                self.stop_at = Some(now + GOODBYE);
+                self.stop_at = Some(now + LEAVE_TIMEOUT);
                 self.machine.leave(now);
             }
             #[cfg(test)]
@@ -271,10 +275,10 @@ impl Driver {
     }
 
     fn take_packets(&mut self) {
-        self.more = true;
-        for _ in 0..PACKETS_A_WAKE {
+        self.has_more_packets = true;
+        for _ in 0..PACKETS_PER_TURN {
             let Some(packet) = self.inputs.inbox.receive() else {
-                self.more = false;
+                self.has_more_packets = false;
                 return;
             };
             tracing::trace!(bytes = packet.bytes.len(), "gossip packet in");
@@ -284,9 +288,9 @@ impl Driver {
         }
     }
 
-    fn take_notices(&mut self) {
+    fn take_connection_events(&mut self) {
         let now = self.now();
-        for address in self.peers.notice(now) {
+        for address in self.peers.poll_events(now) {
             self.machine.handle_reset(&address, now);
         }
     }
@@ -404,7 +408,7 @@ impl Driver {
 
     fn publish_now(&mut self, now: Duration) {
         self.published_at = now;
-        self.next_publish = now + PUBLISH;
+        self.next_publish = now + PUBLISH_EVERY;
         let membership = Membership::of(&self.machine, self.view.clone(), self.joined);
         if self.machine.has_all_seeds() {
             self.commands.note_all_seeds(&membership);

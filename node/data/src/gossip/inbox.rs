@@ -52,7 +52,8 @@ pub(super) const FIRST_PACKET: Duration = Duration::from_secs(60);
 
 /// TCP keepalive detects peers whose host has vanished. These are the idle time before the first
 /// probe, and the interval between probes. Membership does not count the probes as signs of life.
-const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often refused packets are logged.
 const REFUSED_AGAIN: Duration = Duration::from_secs(10);
@@ -129,10 +130,8 @@ impl Inbox {
 impl Drop for Inbox {
     fn drop(&mut self) {
         drop(self.stop.take());
-        if self
-            .thread
-            .take()
-            .is_some_and(|thread| thread.join().is_err())
+        if let Some(thread) = self.thread.take()
+            && thread.join().is_err()
         {
             tracing::error!("the thread that takes gossip in panicked");
         }
@@ -230,14 +229,15 @@ async fn serve(shared: &Shared, stream: TcpStream, peer: SocketAddr) -> CloseRea
         Ok(connection)
     });
     match proven.await {
-        Ok(connection) => connection.take_in().await,
+        Ok(connection) => connection.receive_all().await,
         Err(reason) => reason,
     }
 }
 
 async fn shake_hands(mut stream: TcpStream) -> Result<TcpStream, CloseReason> {
-    let (first, then) = KEEPALIVE;
-    let keepalive = TcpKeepalive::new().with_time(first).with_interval(then);
+    let keepalive = TcpKeepalive::new()
+        .with_time(KEEPALIVE_IDLE)
+        .with_interval(KEEPALIVE_INTERVAL);
     SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     // The connection is plain, because the sender is a libzmq socket without CURVE. Each packet is
     // encrypted by itself instead.
@@ -245,9 +245,9 @@ async fn shake_hands(mut stream: TcpStream) -> Result<TcpStream, CloseReason> {
         "DEALER" => Ok("ROUTER"),
         _ => Err("this is the port for gossip between zmesh nodes".into()),
     };
-    let shaken = handshake::accept(&mut stream, Policy::OPEN, None, answer);
-    match timeout(HANDSHAKE_TIMEOUT, shaken).await {
-        Ok(shaken) => shaken?,
+    let accepting = handshake::accept(&mut stream, Policy::OPEN, None, answer);
+    match timeout(HANDSHAKE_TIMEOUT, accepting).await {
+        Ok(result) => result?,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
     Ok(stream)
@@ -288,7 +288,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Receives packets until the connection ends.
-    async fn take_in(mut self) -> CloseReason {
+    async fn receive_all(mut self) -> CloseReason {
         loop {
             if let Err(reason) = self.take_turn().await {
                 return reason;
@@ -319,7 +319,7 @@ impl<'a> Connection<'a> {
                 Read::More => {}
                 Read::Data(data) => {
                     self.scan(data)?;
-                    self.hand_on().await?;
+                    self.forward_packets().await?;
                 }
             }
             if drained {
@@ -347,7 +347,7 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    async fn hand_on(&mut self) -> Result<(), CloseReason> {
+    async fn forward_packets(&mut self) -> Result<(), CloseReason> {
         let Scanned { spans, chunk, .. } = std::mem::take(&mut self.scanned);
         for span in &spans {
             // A packet has one frame. Any other message becomes an empty packet, which is counted

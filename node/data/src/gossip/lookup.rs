@@ -10,7 +10,7 @@ use std::{io, thread};
 use super::commands::{Command, GossipCommands};
 
 /// How many lookups may wait. Further ones are dropped and requested again later.
-const QUESTIONS: usize = 64;
+const MAX_WAITING: usize = 64;
 /// How long a check waits for a refusal. A refusal arrives within a round trip, but Windows retries
 /// for two seconds before it reports one.
 pub(super) const REFUSAL: Duration = Duration::from_millis(if cfg!(windows) { 2500 } else { 200 });
@@ -29,12 +29,12 @@ pub(super) struct Lookup {
 
 impl Lookup {
     pub(super) fn start(commands: &GossipCommands) -> io::Result<Self> {
-        let (names, asked) = sync_channel(QUESTIONS);
+        let (names, asked) = sync_channel(MAX_WAITING);
         let answers = commands.clone();
         thread::Builder::new()
             .name("gossip-names".into())
             .spawn(move || resolve_all(&asked, &answers))?;
-        let (checks, asked) = sync_channel(QUESTIONS);
+        let (checks, asked) = sync_channel(MAX_WAITING);
         let answers = commands.clone();
         thread::Builder::new()
             .name("gossip-checks".into())
@@ -97,8 +97,8 @@ mod tests {
     impl Lookup {
         /// A lookup that never answers, and the receiver of the requested names.
         pub(in super::super) fn unanswered() -> (Self, Receiver<String>) {
-            let (names, asked) = sync_channel(QUESTIONS);
-            let (checks, _) = sync_channel(QUESTIONS);
+            let (names, asked) = sync_channel(MAX_WAITING);
+            let (checks, _) = sync_channel(MAX_WAITING);
             let pending = BTreeSet::new();
             let lookup = Self {
                 names,

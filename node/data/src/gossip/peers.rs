@@ -9,7 +9,7 @@ use std::time::Duration;
 use zmq::{Context, Socket};
 
 use super::lookup::{Lookup, REFUSAL};
-use super::socket::{Dealer, Noticed};
+use super::socket::{ConnectionEvent, Dealer};
 use crate::metrics::{Metrics, shortage};
 
 /// The maximum number of connections. Each one uses three of the 1023 sockets of a libzmq context,
@@ -18,7 +18,7 @@ use crate::metrics::{Metrics, shortage};
 const MAX_PEERS: usize = 128;
 /// How many packets may wait until a connection is open, and for how long they are useful.
 const MAX_WAITING: usize = 64;
-const WORTH_SENDING: Duration = Duration::from_secs(1);
+const PACKET_LIFETIME: Duration = Duration::from_secs(1);
 /// How long a connection may be idle: `IDLE` if it leads to a live member, and `IDLE_GONE`
 /// otherwise. `IDLE_GONE` must outlast the pause between two requests of a joining node.
 const IDLE: Duration = Duration::from_secs(120);
@@ -27,7 +27,8 @@ const IDLE_GONE: Duration = Duration::from_secs(12);
 const SWEEP: Duration = Duration::from_secs(5);
 /// The pause before a name is looked up again: how much it grows with each failed attempt, and its
 /// maximum.
-const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+const RETRY_STEP: Duration = Duration::from_millis(100);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// An attempt that fails within this time was refused rather than unanswered.
 const QUICK_FAILURE: Duration = REFUSAL.saturating_add(Duration::from_millis(300));
 
@@ -39,14 +40,21 @@ struct Peer {
     to: Option<SocketAddr>,
     /// Whether the peer's address is a host name. The name is looked up again after each failed
     /// attempt, because its addresses may change, and some of them may not work.
-    named: bool,
-    looked_up: bool,
+    has_host_name: bool,
+    /// Whether a lookup of the name is under way.
+    is_resolving: bool,
     /// Failed attempts since the last packet was sent.
     failures: usize,
-    waiting: VecDeque<(Duration, Vec<u8>)>,
+    waiting: VecDeque<WaitingPacket>,
     used_at: Duration,
     tried_at: Duration,
     being_checked: bool,
+}
+
+/// A packet that waits for its connection.
+struct WaitingPacket {
+    expires_at: Duration,
+    packet: Vec<u8>,
 }
 
 /// The destinations, keyed by the members' gossip addresses.
@@ -87,7 +95,10 @@ impl Peers {
         if peer.waiting.len() >= MAX_WAITING {
             peer.waiting.pop_front();
         }
-        peer.waiting.push_back((now + WORTH_SENDING, packet));
+        peer.waiting.push_back(WaitingPacket {
+            expires_at: now + PACKET_LIFETIME,
+            packet,
+        });
         peer.look_up(to, &mut self.lookup, now);
         peer.flush(to, now);
     }
@@ -95,7 +106,7 @@ impl Peers {
     /// Handles the answer to the lookup of a destination's name.
     pub(super) fn resolved(&mut self, name: &str, addresses: &[SocketAddr], now: Duration) {
         self.lookup.resolved(name);
-        let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.looked_up) else {
+        let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.is_resolving) else {
             return;
         };
 
@@ -107,8 +118,10 @@ impl Peers {
             return;
         };
 
-        peer.looked_up = false;
-        peer.failures += usize::from(dealer.is_none());
+        peer.is_resolving = false;
+        if dealer.is_none() {
+            peer.failures += 1;
+        }
         peer.dealer = dealer;
         peer.to = to;
         peer.tried_at = now;
@@ -132,14 +145,14 @@ impl Peers {
     }
 
     /// Handles the events of connections. Returns the addresses whose connection was lost.
-    pub(super) fn notice(&mut self, now: Duration) -> Vec<String> {
+    pub(super) fn poll_events(&mut self, now: Duration) -> Vec<String> {
         let mut lost = Vec::new();
         for (address, peer) in &mut self.peers {
-            while let Some(noticed) = peer.dealer.as_mut().and_then(Dealer::noticed) {
-                if noticed == Noticed::Lost {
+            while let Some(event) = peer.dealer.as_mut().and_then(Dealer::next_event) {
+                if event == ConnectionEvent::Lost {
                     lost.push(address.clone());
                 }
-                peer.notice(noticed, address, &self.lookup, now);
+                peer.handle_event(event, address, &self.lookup, now);
             }
         }
         lost
@@ -183,8 +196,10 @@ impl Peers {
 
         let signals: Vec<_> = items.iter().map(zmq::PollItem::is_readable).collect();
         let dealers = self.peers.values_mut().filter_map(|it| it.dealer.as_mut());
-        for (dealer, _) in dealers.zip(signals).filter(|it| it.1) {
-            dealer.note_signal();
+        for (dealer, is_signalled) in dealers.zip(signals) {
+            if is_signalled {
+                dealer.note_signal();
+            }
         }
         Ok(())
     }
@@ -201,15 +216,15 @@ impl Peers {
         let peer = Peer {
             dealer: numeric.and_then(|address| self.open(address)),
             to: numeric,
-            named: numeric.is_none(),
-            looked_up: false,
+            has_host_name: numeric.is_none(),
+            is_resolving: false,
             failures: 0,
             waiting: VecDeque::new(),
             used_at: now,
             tried_at: now,
             being_checked: false,
         };
-        if peer.named || peer.dealer.is_some() {
+        if peer.has_host_name || peer.dealer.is_some() {
             self.peers.insert(to.to_owned(), peer);
         }
     }
@@ -236,41 +251,50 @@ impl Peer {
     /// enough ago.
     fn look_up(&mut self, address: &str, lookup: &mut Lookup, now: Duration) {
         let failures = u32::try_from(self.failures).unwrap_or(u32::MAX);
-        let pause = RETRY.0.saturating_mul(failures).min(RETRY.1);
+        let pause = RETRY_STEP.saturating_mul(failures).min(MAX_RETRY_PAUSE);
         let is_due = now >= self.tried_at + pause;
-        if is_due && self.dealer.is_none() && !self.looked_up && !self.waiting.is_empty() {
-            self.looked_up = lookup.resolve(address);
+        if is_due && self.dealer.is_none() && !self.is_resolving && !self.waiting.is_empty() {
+            self.is_resolving = lookup.resolve(address);
         }
     }
 
     /// Handles an event of the connection. The address is checked if the connection was lost, or
     /// refused at a numeric address.
-    fn notice(&mut self, noticed: Noticed, address: &str, lookup: &Lookup, now: Duration) {
-        let suspicious = match noticed {
-            Noticed::Trying => {
+    fn handle_event(
+        &mut self,
+        event: ConnectionEvent,
+        address: &str,
+        lookup: &Lookup,
+        now: Duration,
+    ) {
+        let suspicious = match event {
+            ConnectionEvent::Trying => {
                 self.tried_at = now;
                 false
             }
-            Noticed::Lost => true,
-            Noticed::Failed if self.named => {
+            ConnectionEvent::Lost => true,
+            ConnectionEvent::Failed if self.has_host_name => {
                 self.dealer = None;
                 self.failures += 1;
                 false
             }
-            Noticed::Failed => now.saturating_sub(self.tried_at) < QUICK_FAILURE,
+            ConnectionEvent::Failed => now.saturating_sub(self.tried_at) < QUICK_FAILURE,
         };
-        if let Some(to) = self.to.filter(|_| suspicious && !self.being_checked) {
+        if suspicious
+            && !self.being_checked
+            && let Some(to) = self.to
+        {
             self.being_checked = lookup.check(address, to);
         }
     }
 
     fn flush(&mut self, address: &str, now: Duration) {
         let Some(dealer) = &self.dealer else {
-            self.waiting.retain(|(until, _)| *until > now);
+            self.waiting.retain(|it| it.expires_at > now);
             return;
         };
-        while let Some((until, packet)) = self.waiting.front() {
-            if *until > now {
+        while let Some(WaitingPacket { expires_at, packet }) = self.waiting.front() {
+            if *expires_at > now {
                 match dealer.send(packet) {
                     Ok(true) => self.failures = 0,
                     Ok(false) => return,
@@ -315,11 +339,11 @@ mod tests {
             );
             let now = start.elapsed();
             peers.send("name.test:1", b"packet".to_vec(), now);
-            if peers.peers["name.test:1"].looked_up {
+            if peers.peers["name.test:1"].is_resolving {
                 peers.resolved("name.test:1", &[refuses, works], now);
             }
             peers.wait(&inbox, 20).unwrap();
-            peers.notice(now);
+            peers.poll_events(now);
         };
         assert_eq!(&packet[1], b"packet");
         assert_eq!(peers.peers["name.test:1"].to, Some(works));

@@ -13,7 +13,8 @@ const QUEUE: i32 = 64;
 const CONNECT_MS: i32 = 3000;
 const HANDSHAKE_MS: i32 = 10_000;
 /// The first and the longest pause between attempts to reconnect, in milliseconds.
-const RECONNECT_MS: (i32, i32) = (100, 1000);
+const FIRST_RECONNECT_MS: i32 = 100;
+const MAX_RECONNECT_MS: i32 = 1000;
 /// Peers only send commands back, which are short.
 const MAX_MESSAGE_IN: i64 = 1 << 10;
 /// libzmq's own heartbeats close connections whose peer has vanished. They do not count as signs of
@@ -30,7 +31,7 @@ const WAKE: &str = "inproc://wake";
 
 /// An event from the monitor of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Noticed {
+pub(super) enum ConnectionEvent {
     /// An established connection is gone.
     Lost,
     /// An attempt to connect has begun.
@@ -80,8 +81,8 @@ impl Dealer {
         // Packets are not queued before the connection is open, because old ones are useless.
         socket.set_immediate(true)?;
         socket.set_connect_timeout(CONNECT_MS)?;
-        socket.set_reconnect_ivl(RECONNECT_MS.0)?;
-        socket.set_reconnect_ivl_max(RECONNECT_MS.1)?;
+        socket.set_reconnect_ivl(FIRST_RECONNECT_MS)?;
+        socket.set_reconnect_ivl_max(MAX_RECONNECT_MS)?;
 
         let events = zmq::SocketEvent::DISCONNECTED as i32
             | zmq::SocketEvent::CONNECT_DELAYED as i32
@@ -127,7 +128,7 @@ impl Dealer {
     }
 
     /// The next event of the connection, if any.
-    pub(super) fn noticed(&mut self) -> Option<Noticed> {
+    pub(super) fn next_event(&mut self) -> Option<ConnectionEvent> {
         while self.may_have_events {
             let event = self.monitor.recv_multipart(zmq::DONTWAIT);
             self.may_have_events = event != Err(Error::EAGAIN);
@@ -137,13 +138,13 @@ impl Dealer {
                 .first_chunk::<2>()
                 .map(|raw| u16::from_ne_bytes(*raw))?;
             if number == zmq::SocketEvent::DISCONNECTED.to_raw() {
-                return Some(Noticed::Lost);
+                return Some(ConnectionEvent::Lost);
             }
             if number == zmq::SocketEvent::CONNECT_DELAYED.to_raw() {
-                return Some(Noticed::Trying);
+                return Some(ConnectionEvent::Trying);
             }
             if number == zmq::SocketEvent::CLOSED.to_raw() {
-                return Some(Noticed::Failed);
+                return Some(ConnectionEvent::Failed);
             }
         }
         None
@@ -209,7 +210,7 @@ mod tests {
             .collect();
         let start = Instant::now();
         for dealer in &mut tried {
-            while dealer.noticed() != Some(Noticed::Trying) {
+            while dealer.next_event() != Some(ConnectionEvent::Trying) {
                 assert!(start.elapsed() < TIMEOUT, "nothing is tried any more");
                 if zmq::poll(&mut [dealer.events()], 1000).unwrap() > 0 {
                     dealer.note_signal();

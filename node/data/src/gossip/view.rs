@@ -185,7 +185,6 @@ impl View {
             .members
             .iter()
             .map(|known| &known.member)
-            .into_iter()
             .find(|member| member.id.0 == id)
     }
 }

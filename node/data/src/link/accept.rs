@@ -193,18 +193,23 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
         _ => Err("this is the port for links between zmesh nodes".into()),
     };
 
-    let terms = guard.for_nodes(&accepts);
-    let pending = handshake::Pending::receive_after_signature(&mut stream, &terms).await?;
+    let policy = guard.for_nodes(&accepts);
+    let pending = handshake::Pending::receive_after_signature(&mut stream, &policy).await?;
     let is_relay = pending.property("Socket-Type").as_deref() == Some(RELAY.as_bytes());
-    let destination = is_relay.then(|| relay::destination(driver, &pending));
-    if let Some(Err(why)) = destination {
-        pending.refuse(&mut stream, why).await?;
-        return Err(LinkError::Declined(why.into()));
+    let mut destination = None;
+    if is_relay {
+        match relay::destination(driver, &pending) {
+            Ok(address) => destination = Some(address),
+            Err(why) => {
+                pending.refuse(&mut stream, why).await?;
+                return Err(LinkError::Declined(why.into()));
+            }
+        }
     }
 
     let (remote, cipher) = pending.accept(&mut stream, None, &[], answer).await?;
     guard.note_use(remote.server_key.as_ref());
-    if let Some(Ok(to)) = destination {
+    if let Some(to) = destination {
         return Ok(Opened::Relay(stream, to));
     }
     if remote.socket_type == tunnel::HTTP {

@@ -39,7 +39,7 @@ pub(super) struct Peer {
     /// The last address at which the peer has answered, so that a new link needs no DNS.
     last: Cell<Option<SocketAddr>>,
     /// Whether the last direct attempt has failed. If so, the name is looked up again.
-    is_doubted: Cell<bool>,
+    needs_lookup: Cell<bool>,
     /// Whether a failure was logged since the last link came up.
     is_logged: Cell<bool>,
 }
@@ -49,7 +49,7 @@ impl Peer {
         Self {
             target,
             last: Cell::default(),
-            is_doubted: Cell::default(),
+            needs_lookup: Cell::default(),
             is_logged: Cell::default(),
         }
     }
@@ -60,11 +60,15 @@ impl Peer {
 
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let look_up = async { Ok(lookup_host(&self.target.address).await?.collect()) };
-        match (self.last.get(), self.is_doubted.get()) {
-            (None, _) => look_up.await,
-            (Some(last), true) => within(OPEN_TIMEOUT, look_up).await.or(Ok(vec![last])),
-            (Some(last), false) => Ok(vec![last]),
+        let Some(last) = self.last.get() else {
+            return look_up.await;
+        };
+        if self.needs_lookup.get()
+            && let Ok(found) = within(OPEN_TIMEOUT, look_up).await
+        {
+            return Ok(found);
         }
+        Ok(vec![last])
     }
 }
 
@@ -74,7 +78,9 @@ pub(super) async fn run(driver: Rc<Driver>, attempt: Attempt, peer: Rc<Peer>, si
     let error = match open(&driver, attempt, &peer, &signal).await {
         Ok((link, handle)) => carry(&driver, attempt, &peer.target, link, &handle).await,
         Err(error) => {
-            peer.is_doubted.set(peer.is_doubted.get() || is_direct);
+            if is_direct {
+                peer.needs_lookup.set(true);
+            }
             error
         }
     };
@@ -87,7 +93,8 @@ pub(super) async fn run(driver: Rc<Driver>, attempt: Attempt, peer: Rc<Peer>, si
         shortage::report(&driver.metrics, "dial", error);
     } else if !is_direct {
         tracing::debug!(peer = name, %error, "no link through a relay");
-    } else if !peer.is_logged.replace(true) {
+    } else if !peer.is_logged.get() {
+        peer.is_logged.set(true);
         tracing::info!(peer = name, address, %error, "direct link down, trying again");
     }
 }
@@ -111,7 +118,11 @@ async fn open<'a>(
     )
     .await?;
     let limit = open_timeout(start.elapsed());
-    let address = stream.peer_addr().ok().filter(|_| is_direct);
+    let address = if is_direct {
+        stream.peer_addr().ok()
+    } else {
+        None
+    };
     driver.dial(|it, now| it.handle_reached(attempt, now));
     signal.next_step.notified().await;
 
@@ -128,7 +139,7 @@ async fn open<'a>(
 
     if is_direct {
         peer.last.set(address);
-        peer.is_doubted.set(false);
+        peer.needs_lookup.set(false);
         peer.is_logged.set(false);
     }
     let handle = driver.add_link(attempt.peer(), Side::Dialed, key);
@@ -139,12 +150,14 @@ async fn open<'a>(
 /// How long an attempt may take to reach its peer. A self-test crosses the line to its relay in
 /// both legs, so it gets extra round trips, and does not fail on a slow line.
 fn reach_timeout(driver: &Driver, attempt: Attempt) -> Duration {
-    let relay = attempt
-        .route()
-        .relay()
-        .filter(|_| attempt.peer() == driver.me.instance);
-    let rtt = relay.and_then(|it| driver.link_rtts().remove(&it));
-    CONNECT_TIMEOUT + rtt.unwrap_or_default() * SELF_TEST_ROUND_TRIPS
+    let is_self_test = attempt.peer() == driver.me.instance;
+    if is_self_test
+        && let Some(relay) = attempt.route().relay()
+        && let Some(rtt) = driver.link_rtts().remove(&relay)
+    {
+        return CONNECT_TIMEOUT + rtt * SELF_TEST_ROUND_TRIPS;
+    }
+    CONNECT_TIMEOUT
 }
 
 /// Connects, and waits for the peer's first byte. An accepting node speaks first, so this tests the
@@ -181,16 +194,17 @@ async fn shake_hands<'a>(
     tries_plain: bool,
 ) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
     let guard = Arc::clone(&driver.guards.borrow());
-    let keys = guard.next_keys(&mut (tries_plain && guard.takes_plain_nodes()));
+    let mut is_plain = tries_plain && guard.takes_plain_nodes();
+    let keys = guard.next_keys(&mut is_plain);
     let packet_bytes = super::socket::packet_bytes(&stream);
-    let (mut link, key) = match guard.link_tls().filter(|_| keys.is_some()) {
-        Some(tls) => {
+    let (mut link, key) = match guard.link_tls() {
+        Some(tls) if keys.is_some() => {
             handshake::read_signature(&mut stream, &mut [0; SIGNATURE_BYTES]).await?;
             let secured = tls.connect(stream).await.map_err(explain_tls)?;
             let key = Some(secured.key);
             (Link::over_tls(driver, secured), key)
         }
-        None => {
+        _ => {
             let (_, cipher) = handshake::connect(&mut stream, "DEALER", keys).await?;
             (Link::new(driver, stream, cipher), None)
         }
@@ -239,14 +253,19 @@ async fn carry(
     let peer = attempt.peer();
     driver.handle(Input::LinkUp(peer));
     let mut text = format!("link to {} at {} is up", target.name, target.address);
-    let relay = driver.read_dialing(|it| Some(it.target(attempt.route().relay()?)?.name.clone()));
-    text.extend(relay.iter().map(|it| format!(", relayed by {it}")));
+    let relay = driver.read_dialing(|dialing| {
+        let relay = dialing.target(attempt.route().relay()?)?;
+        Some(relay.name.clone())
+    });
+    if let Some(relay) = &relay {
+        text += &format!(", relayed by {relay}");
+    }
     let field = relay.map(|it| ("relay", it));
     driver
         .events
         .emit(EventKind::LinkUp, &target.name, &text, field.as_slice());
 
-    let mut down = Down {
+    let mut down = LinkDownGuard {
         driver,
         peer,
         target,
@@ -260,21 +279,21 @@ async fn carry(
 
 /// Reports the end of a link when dropped, so that the report is also made if the link's task is
 /// aborted.
-struct Down<'a> {
+struct LinkDownGuard<'a> {
     driver: &'a Driver,
     peer: Instance,
     target: &'a Target,
     why: Option<String>,
 }
 
-impl Drop for Down<'_> {
+impl Drop for LinkDownGuard<'_> {
     fn drop(&mut self) {
         self.driver.forget_link(self.peer, Side::Dialed);
         self.driver.handle(Input::LinkDown(self.peer));
-        let otherwise = if self
+        let is_member = self
             .driver
-            .read_dialing(|it| it.target(self.peer).is_some())
-        {
+            .read_dialing(|it| it.target(self.peer).is_some());
+        let otherwise = if is_member {
             "this node has closed it"
         } else {
             "the peer has left or is dead"

@@ -49,7 +49,10 @@ pub(super) struct Bottleneck {
 impl Bottleneck {
     /// The number for a PING, if one is due.
     pub(super) fn next_probe(&mut self, written: u64, now: Time) -> Option<u64> {
-        if self.waiting().is_some_and(|it| now >= it.at + LOST_AFTER) {
+        if self
+            .unanswered_probe()
+            .is_some_and(|it| now >= it.at + LOST_AFTER)
+        {
             self.last = None;
         }
         if let Some(last) = self.last {
@@ -67,14 +70,18 @@ impl Bottleneck {
     }
 
     pub(super) fn handle_pong(&mut self, number: u64, now: Time) {
-        let Some(probe) = self.waiting().filter(|it| it.written == number) else {
+        let Some(probe) = self.unanswered_probe().filter(|it| it.written == number) else {
             return;
         };
         let took = now.saturating_sub(probe.at);
         let fastest = self.fastest.map_or(took, |it| it.min(took));
         self.fastest = Some(fastest);
         self.answered_at = Some(now);
-        self.first_late = (took > fastest + LATE).then(|| self.first_late.unwrap_or(probe));
+        if took > fastest + LATE {
+            self.first_late.get_or_insert(probe);
+        } else {
+            self.first_late = None;
+        }
     }
 
     /// Whether the network limits the link. `is_busy` tells whether either of the link's nodes is
@@ -85,7 +92,9 @@ impl Bottleneck {
         now: Time,
         is_busy: impl FnOnce() -> bool,
     ) -> bool {
-        if (self.rate_while_late(written, now)).is_some_and(|it| it < CHEAP_RATE || !is_busy()) {
+        if let Some(rate) = self.rate_while_late(written, now)
+            && (rate < CHEAP_RATE || !is_busy())
+        {
             if now >= self.limited_until + self.hold {
                 self.hold = FIRST_HOLD;
             } else if now >= self.limited_until {
@@ -96,18 +105,26 @@ impl Bottleneck {
         now < self.limited_until
     }
 
-    fn waiting(&self) -> Option<Probe> {
-        self.last.filter(|_| self.answered_at.is_none())
+    fn unanswered_probe(&self) -> Option<Probe> {
+        match self.answered_at {
+            Some(_) => None,
+            None => self.last,
+        }
     }
 
     /// The link's bytes per second since its probes became late, if they have been late for
     /// [`LASTING`].
     fn rate_while_late(&self, written: u64, now: Time) -> Option<f64> {
-        let probe = self.waiting()?;
+        let probe = self.unanswered_probe()?;
         let fastest = self.fastest?;
         let first = self.first_late.unwrap_or(probe);
-        let is_late = now > probe.at + fastest + LATE && now >= first.at + fastest + LASTING;
-        is_late.then(|| (written - first.written) as f64 / (now - first.at).as_secs_f64())
+        let is_late = now > probe.at + fastest + LATE;
+        let has_lasted = now >= first.at + fastest + LASTING;
+        if is_late && has_lasted {
+            Some((written - first.written) as f64 / (now - first.at).as_secs_f64())
+        } else {
+            None
+        }
     }
 }
 

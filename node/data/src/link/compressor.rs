@@ -29,11 +29,17 @@ pub(super) struct Compressor {
     peer: Instance,
     pub(super) bottleneck: Bottleneck,
     packer: Lendable<Packer>,
-    /// The bytes of the last pieces before and after compression.
-    sample: (usize, usize),
+    sample: Sample,
     paused_until: Time,
     /// Until when messages accumulate in the core.
     gathers_until: Option<Time>,
+}
+
+/// The bytes of the last pieces, before and after compression.
+#[derive(Debug, Default)]
+struct Sample {
+    before: usize,
+    after: usize,
 }
 
 /// What [`Compressor::fill`] has done.
@@ -53,7 +59,7 @@ impl Compressor {
             peer,
             bottleneck: Bottleneck::default(),
             packer: Lendable::new(Packer::default()),
-            sample: (0, 0),
+            sample: Sample::default(),
             paused_until: Time::ZERO,
             gathers_until: None,
         }
@@ -92,7 +98,9 @@ impl Compressor {
         }
         let bytes = packer.waiting_bytes();
         if bytes > 0 {
-            self.gathers_until = (is_limited && bytes < SMALL_BYTES).then(|| now + GATHER);
+            if is_limited && bytes < SMALL_BYTES {
+                self.gathers_until = Some(now + GATHER);
+            }
             self.packer.run(bytes >= WORTHWHILE_BYTES, Packer::pack);
         }
 
@@ -133,9 +141,10 @@ impl Compressor {
             .metrics
             .add(&COMPRESSION_OUTPUT, &[], message.len() as u64);
 
-        self.sample = (self.sample.0 + length, self.sample.1 + message.len());
-        if self.sample.0 >= SAMPLE_BYTES {
-            let (before, after) = std::mem::take(&mut self.sample);
+        self.sample.before += length;
+        self.sample.after += message.len();
+        if self.sample.before >= SAMPLE_BYTES {
+            let Sample { before, after } = std::mem::take(&mut self.sample);
             if after > before - before / 10 {
                 self.paused_until = now + PAUSE;
             }

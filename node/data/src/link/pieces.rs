@@ -51,8 +51,13 @@ impl Packer {
         put_header(&mut message, false, COMPRESSED.len() + block.len());
         message.put_slice(&COMPRESSED);
         message.put_slice(&block);
-        let stays = !was_within && !self.is_within && message.len() >= length;
-        self.packed = Some((if stays { plain } else { message }.freeze(), length));
+        let has_whole_messages = !was_within && !self.is_within;
+        let bytes = if has_whole_messages && message.len() >= length {
+            plain
+        } else {
+            message
+        };
+        self.packed = Some((bytes.freeze(), length));
     }
 }
 
@@ -102,10 +107,10 @@ fn decompress(block: &[u8]) -> io::Result<Vec<u8>> {
         return Err(invalid(FrameError::TooLarge));
     }
     let plain = lz4_flex::block::decompress(block, length).map_err(invalid)?;
-    let is_whole = plain.len() == length;
-    is_whole
-        .then_some(plain)
-        .ok_or_else(|| invalid("a compressed piece is shorter than it says"))
+    if plain.len() != length {
+        return Err(invalid("a compressed piece is shorter than it says"));
+    }
+    Ok(plain)
 }
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

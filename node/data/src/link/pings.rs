@@ -53,7 +53,10 @@ impl Pings {
 
         let sum = |of: fn(&Packets) -> u32| self.recent.iter().map(of).map(u64::from).sum::<u64>();
         let resent = sum(|it| it.resent);
-        let in_bulk = sum(|it| it.resent * u32::from(it.has_backlog && it.sent >= BULK_PACKETS));
+        let in_bulk = sum(|packets| {
+            let is_saturated = packets.has_backlog && packets.sent >= BULK_PACKETS;
+            if is_saturated { packets.resent } else { 0 }
+        });
         self.losses = if resent * TOLERATED > sum(|it| it.sent) {
             Losses {
                 seconds: self.recent.iter().filter(|it| it.resent > 0).count() as u32,
@@ -65,11 +68,9 @@ impl Pings {
     }
 
     pub(super) fn note_pong(&mut self, now: Instant) {
-        let took = self
-            .waiting
-            .take()
-            .map(|it| now.saturating_duration_since(it));
-        self.last = took.or(self.last);
+        if let Some(sent_at) = self.waiting.take() {
+            self.last = Some(now.saturating_duration_since(sent_at));
+        }
     }
 
     /// Forgets the losses, which a resting link no longer measures. Returns whether there has been

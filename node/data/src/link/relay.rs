@@ -74,18 +74,19 @@ pub(super) fn destination(driver: &Driver, request: &Pending) -> Result<SocketAd
         return Err("the relay has too many connections");
     }
 
-    let target = request
-        .property(TARGET)
-        .and_then(|it| it.try_into().ok())
-        .map(|it| Instance(u64::from_le_bytes(it)))
-        .filter(|it| driver.read_dialing(|all| all.relays_to(*it, driver.now())))
-        .ok_or(NO_LINK)?;
+    let target = request.property(TARGET).ok_or(NO_LINK)?;
+    let target = Instance(u64::from_le_bytes(target.try_into().map_err(|_| NO_LINK)?));
+    if !driver.read_dialing(|dialing| dialing.relays_to(target, driver.now())) {
+        return Err(NO_LINK);
+    }
 
     let mut address = driver.access(target).ok_or(NO_LINK)?.address;
     let port = request.property(PORT).unwrap_or_default();
     if port == Port::Client.name() && !driver.guards.borrow().is_closed() {
-        let port =
-            driver.read_dialing(|it| it.target(target)?.client.rsplit_once(':')?.1.parse().ok());
+        let port = driver.read_dialing(|dialing| {
+            let (_, port) = dialing.target(target)?.client.rsplit_once(':')?;
+            port.parse().ok()
+        });
         address.set_port(port.ok_or(NO_LINK)?);
     } else if port != Port::Link.name() {
         return Err("the relay only connects to link ports");
@@ -103,11 +104,11 @@ pub(super) async fn serve(
     let copied = async {
         let mut target = within(CONNECT_TIMEOUT, TcpStream::connect(to)).await?;
         super::socket::configure(&target)?;
-        let dialer = dialer.split();
-        let target = target.split();
+        let (from_dialer, to_dialer) = dialer.split();
+        let (from_target, to_target) = target.split();
         tokio::try_join!(
-            copy(driver, dialer.0, target.1),
-            copy(driver, target.0, dialer.1)
+            copy(driver, from_dialer, to_target),
+            copy(driver, from_target, to_dialer)
         )
     };
     let copied = copied.await;

@@ -232,8 +232,9 @@ impl<'a> Link<'a> {
             }
             reply_waits = urgency == Urgency::Soon;
 
-            let may_have_more = fill && !self.fill(peer, side).is_all;
-            if self.write(peer, side)? && may_have_more && self.fill(peer, side).is_any {
+            let may_have_more = fill && !self.fill(peer, side).is_exhausted;
+            let is_written = self.write(peer, side)?;
+            if is_written && may_have_more && self.fill(peer, side).has_messages {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
                     tokio::task::yield_now().await;
@@ -293,7 +294,9 @@ impl<'a> Link<'a> {
         } else {
             self.take(peer, side)
         };
-        if let Some(rest) = self.rest.as_mut().filter(|_| taken.is_any) {
+        if taken.has_messages
+            && let Some(rest) = &mut self.rest
+        {
             rest.keep_awake();
         }
         taken
@@ -309,8 +312,8 @@ impl<'a> Link<'a> {
         });
         match filled.unwrap_or(Filled::Uncompressed) {
             filled @ (Filled::Piece | Filled::Nothing) => Taken {
-                is_any: filled == Filled::Piece,
-                is_all: false,
+                has_messages: filled == Filled::Piece,
+                is_exhausted: false,
             },
             Filled::Uncompressed => {
                 take_messages(driver, peer, side, pipe, Pipe::has_room, Pipe::queue)
@@ -335,7 +338,8 @@ impl<'a> Link<'a> {
                 Read::Data(data) => {
                     self.note_received(handle);
                     self.unreplied += data.len();
-                    if self.scan(data)? && side == Side::Dialed {
+                    let has_answer = self.scan(data)?;
+                    if has_answer && side == Side::Dialed {
                         self.driver.note_answer(peer, handle.received_at.get());
                     }
                     handle.rtt.set(self.pings.last());
@@ -380,8 +384,10 @@ impl<'a> Link<'a> {
         } = self;
         pipe.scan::<FrameError>(data, *limits, scanned, |body| {
             has_pong |= matches!(command_parts(body), Some((b"PONG", _)));
-            if let Some((it, number)) = compressor.as_mut().zip(heartbeat::pong_number(body)) {
-                it.bottleneck.handle_pong(number, driver.now());
+            if let Some(compressor) = compressor
+                && let Some(number) = heartbeat::pong_number(body)
+            {
+                compressor.bottleneck.handle_pong(number, driver.now());
                 return ControlFlow::Continue(());
             }
 
@@ -389,9 +395,11 @@ impl<'a> Link<'a> {
                 Some((b"PING", data)) => pongs.extend_from_slice(&heartbeat::pong(data)),
                 Some((b"PONG", _)) => pings.note_pong(Instant::now()),
                 Some((name, data)) => {
-                    let answer =
-                        |rest: &mut Rest| driver.rest(|it| rest.handle_command(name, data, it));
-                    pongs.extend(rest.as_mut().map(answer).unwrap_or_default());
+                    if let Some(rest) = rest {
+                        pongs.extend(
+                            driver.rest(|context| rest.handle_command(name, data, context)),
+                        );
+                    }
                 }
                 None => {}
             }
@@ -418,9 +426,9 @@ impl<'a> Link<'a> {
                     return pass(core, peer, side, &chunk, span, now);
                 };
                 let arena = &mut self.driver.arena.borrow_mut();
-                for it in self.unpacker.unpack(block, arena, self.limits)? {
-                    for span in &it.spans {
-                        pass(core, peer, side, &it.chunk, span, now)?;
+                for unpacked in self.unpacker.unpack(block, arena, self.limits)? {
+                    for span in &unpacked.spans {
+                        pass(core, peer, side, &unpacked.chunk, span, now)?;
                     }
                 }
                 Ok(())
@@ -450,7 +458,7 @@ fn take_messages<Q>(
                 Side::Dialed => core.take_message(peer, &mut turn),
                 Side::Accepted => core.take_reply(peer).map(Rc::new),
             };
-            taken.is_all = message.is_none();
+            taken.is_exhausted = message.is_none();
             let Some(message) = message else { break };
 
             let mut length = 0;
@@ -464,7 +472,7 @@ fn take_messages<Q>(
             ) {
                 others.add(messages as u64, length);
             }
-            taken.is_any = true;
+            taken.has_messages = true;
         }
         if others.bytes > 0 {
             core.handle(Input::LinkTook(peer, others), now);

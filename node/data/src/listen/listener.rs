@@ -120,7 +120,8 @@ impl Listener {
                 }
                 #[cfg(unix)]
                 Self::Ipc { listener, .. } => {
-                    listener.accept().await.map(|it| Stream::of_ipc(it.0))
+                    let accepted = listener.accept().await;
+                    accepted.map(|(stream, _)| Stream::of_ipc(stream))
                 }
             };
             match accepted {

@@ -15,7 +15,7 @@ pub(crate) struct Pending {
     /// For each connection, the signal that closes it; oldest first.
     waiting: RefCell<VecDeque<Rc<Notify>>>,
     /// The maximum length of `waiting`.
-    most: usize,
+    limit: usize,
 }
 
 /// Removes a connection from the list when dropped, which happens when its handshake ends.
@@ -25,10 +25,10 @@ struct Slot<'a> {
 }
 
 impl Pending {
-    pub(crate) fn new(most: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self {
             waiting: RefCell::default(),
-            most: most.max(1),
+            limit: limit.max(1),
         }
     }
 
@@ -49,7 +49,7 @@ impl Pending {
         let own = Rc::new(Notify::new());
         let mut waiting = self.waiting.borrow_mut();
         waiting.push_back(Rc::clone(&own));
-        if waiting.len() > self.most
+        if waiting.len() > self.limit
             && let Some(oldest) = waiting.pop_front()
         {
             oldest.notify_one();

@@ -203,15 +203,15 @@ async fn follow_view(driver: Rc<Driver>, mut views: watch::Receiver<Arc<View>>) 
     if views.wait_for(|it| it.membership.joined).await.is_err() {
         return;
     }
-    let mut lacks_seed = true;
+    let mut is_seed_missing = true;
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         driver.membership.replace(Arc::clone(&view.membership));
         let topology = view.topology(NodeId(driver.me.id));
         driver.input(|core, now| core.handle_silent_seeds(&view.membership.silent_seeds, now));
         driver.handle_topology(topology);
-        lacks_seed = lacks_seed && driver.gossip.lacks_seed(&view.membership);
-        driver.input(|core, _| core.handle_lacking_seed(lacks_seed));
+        is_seed_missing = is_seed_missing && driver.gossip.is_seed_missing(&view.membership);
+        driver.input(|core, _| core.handle_lacking_seed(is_seed_missing));
         for name in &view.membership.forgotten {
             driver.input(|core, now| core.forget_member(name, now));
         }
@@ -234,8 +234,9 @@ async fn follow_view(driver: Rc<Driver>, mut views: watch::Receiver<Arc<View>>) 
 /// which peers' links have received data.
 async fn keep_time(driver: Rc<Driver>) {
     let runtime = tokio::runtime::Handle::current().metrics();
-    let mut measured = (Instant::now(), Duration::ZERO);
-    let mut rung_at = driver.now();
+    let mut measured_at = Instant::now();
+    let mut measured_busy = Duration::ZERO;
+    let mut second_at = driver.now();
     loop {
         let due = Instant::now() + driver.next_alarm().saturating_sub(driver.now());
         tokio::select! {
@@ -249,12 +250,16 @@ async fn keep_time(driver: Rc<Driver>) {
         // a request.
         let is_tick = driver.read(|core| core.router().next_deadline()) <= driver.now();
         if is_tick {
-            let now = (Instant::now(), runtime.worker_total_busy_duration(0));
-            let (at, busy) = std::mem::replace(&mut measured, now);
-            driver.handle(Input::Busy(now.1 - busy >= (now.0 - at).mul_f64(BUSY)));
-            if driver.now() >= rung_at + PING_EVERY {
-                rung_at = driver.now();
-                driver.ring_second();
+            let now = Instant::now();
+            let busy = runtime.worker_total_busy_duration(0);
+            let is_busy = busy - measured_busy >= (now - measured_at).mul_f64(BUSY);
+            measured_at = now;
+            measured_busy = busy;
+            driver.handle(Input::Busy(is_busy));
+
+            if driver.now() >= second_at + PING_EVERY {
+                second_at = driver.now();
+                driver.tick_second();
             }
         }
 
@@ -275,16 +280,17 @@ async fn follow_moves(driver: Rc<Driver>) {
     loop {
         tokio::time::sleep(REVIEW_MOVE_EVERY).await;
         let left = driver.review_move();
-        match (std::mem::replace(&mut was_moving, left.is_some()), left) {
-            (false, Some(it)) => tracing::info!(
-                tasks = it.tasks,
-                topics = it.topics,
-                bytes = it.bytes,
+        match &left {
+            Some(left) if !was_moving => tracing::info!(
+                tasks = left.tasks,
+                topics = left.topics,
+                bytes = left.bytes,
                 "copying data to other nodes"
             ),
-            (true, None) => tracing::info!("no data is left to copy"),
+            None if was_moving => tracing::info!("no data is left to copy"),
             _ => {}
         }
+        was_moving = left.is_some();
     }
 }
 

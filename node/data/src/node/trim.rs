@@ -63,10 +63,12 @@ pub(super) async fn trim_after_backlogs(driver: Rc<Driver>) {
 
 /// The memory of this process without its code, on Linux.
 fn resident_bytes() -> Option<usize> {
-    let status = cfg!(target_os = "linux")
-        .then(|| std::fs::read_to_string("/proc/self/status"))?
-        .ok()?;
-    let kilobytes = status.split_once("RssAnon:")?.1.split_whitespace().next()?;
+    if !cfg!(target_os = "linux") {
+        return None;
+    }
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let (_, value) = status.split_once("RssAnon:")?;
+    let kilobytes = value.split_whitespace().next()?;
     Some(kilobytes.parse::<usize>().ok()? << 10)
 }
 

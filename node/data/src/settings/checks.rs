@@ -7,17 +7,20 @@ pub(super) fn check_table(
     setting: &'static str,
     rules: Vec<(&String, Option<String>)>,
 ) -> Result<(), ConfigError> {
-    let twice = |(index, (key, _)): (usize, &(&String, _))| {
-        let before = rules[..index].iter().any(|(other, _)| other == key);
-        before.then(|| format!("{key:?}: there are two rules for this"))
-    };
-    let problem = if rules.len() > MAX_RULES {
-        Some(format!("at most {MAX_RULES} rules"))
-    } else {
-        let wrong = rules.iter().find_map(|(_, problem)| problem.clone());
-        wrong.or_else(|| rules.iter().enumerate().find_map(twice))
-    };
-    problem.map_or(Ok(()), |problem| Err(ConfigError { setting, problem }))
+    let refuse = |problem| Err(ConfigError { setting, problem });
+    if rules.len() > MAX_RULES {
+        return refuse(format!("at most {MAX_RULES} rules"));
+    }
+    if let Some(problem) = rules.iter().find_map(|(_, problem)| problem.clone()) {
+        return refuse(problem);
+    }
+
+    for (index, (key, _)) in rules.iter().enumerate() {
+        if rules[..index].iter().any(|(other, _)| other == key) {
+            return refuse(format!("{key:?}: there are two rules for this"));
+        }
+    }
+    Ok(())
 }
 
 pub(super) const NAME_RULE: &str = "1 to 64 bytes, without spaces or control characters";

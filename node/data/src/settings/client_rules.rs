@@ -47,11 +47,11 @@ impl Security {
             })
             .collect();
         let single = self.rules.iter().cloned().enumerate();
-        copies.extend(single.filter(|it| client_prefix(&it.1).is_none()));
+        copies.extend(single.filter(|(_, rule)| client_prefix(rule).is_none()));
         // Keep the order of the settings. If several rules list the same prefix, its topics and
         // queues count against the memory share of the first rule.
-        copies.sort_by_key(|it| it.0);
-        copies.into_iter().map(|it| widened(it.1)).collect()
+        copies.sort_by_key(|(index, _)| *index);
+        copies.into_iter().map(|(_, rule)| widened(rule)).collect()
     }
 
     /// The clients that have no rule of their own but match a prefix rule. Each pair has the index
@@ -62,15 +62,17 @@ impl Security {
             .rules
             .iter()
             .enumerate()
-            .filter_map(|it| Some((it.0, client_prefix(it.1)?)))
+            .filter_map(|(index, rule)| Some((index, client_prefix(rule)?)))
             .collect();
-        prefixes.sort_by_key(|it| Reverse(it.1.len()));
+        prefixes.sort_by_key(|(_, prefix)| Reverse(prefix.len()));
         self.clients
             .iter()
             .flat_map(|it| it.values())
             .filter(|it| !own.contains(it))
             .filter_map(|name| {
-                let (index, _) = prefixes.iter().find(|it| name.starts_with(it.1))?;
+                let (index, _) = prefixes
+                    .iter()
+                    .find(|(_, prefix)| name.starts_with(prefix))?;
                 Some((*index, name.as_str()))
             })
             .collect()
@@ -134,8 +136,8 @@ fn misuse(prefix: &str) -> Option<String> {
         ));
     }
     parts.next();
-    let is_open = parts.any(|it| it.chars().next().is_none_or(is_plain));
-    is_open.then(|| {
+    let is_separator_missing = parts.any(|it| it.chars().next().is_none_or(is_plain));
+    is_separator_missing.then(|| {
         format!(
             "{prefix:?} would also give shop1 the names of clients such as shop10 or shop1-b: let \
              a separator such as . or / follow {NAME_PLACEHOLDER}"

@@ -83,8 +83,10 @@ impl NodeConfig {
 
     /// An internal budget: `default`, but at most the memory divided by `fraction`.
     pub(crate) fn fitted(&self, default: usize, fraction: usize) -> usize {
-        let most = self.memory_limit.map(|bytes| part(bytes, fraction));
-        default.min(most.unwrap_or(usize::MAX))
+        match self.memory_limit {
+            Some(bytes) => default.min(part(bytes, fraction)),
+            None => default,
+        }
     }
 
     /// These settings as they would be on a host without a memory limit.

@@ -72,7 +72,8 @@ impl NodeConfig {
             rules,
             ..
         } = &self.security;
-        if keys.is_empty() || clients.is_none() && rules.iter().any(|it| it.name == ANY_CLIENT) {
+        let has_rule_for_all = rules.iter().any(|it| it.name == ANY_CLIENT);
+        if keys.is_empty() || (clients.is_none() && has_rule_for_all) {
             return Vec::new();
         }
         let known: BTreeSet<_> = clients.iter().flat_map(BTreeMap::values).collect();
@@ -98,7 +99,9 @@ impl Security {
         ];
 
         let set = needs_key.into_iter().find(|(_, is_set)| *is_set);
-        if let Some((setting, _)) = set.filter(|_| self.keys.is_empty()) {
+        if self.keys.is_empty()
+            && let Some((setting, _)) = set
+        {
             let problem = "it needs a key: create one with `zmesh key mesh`, and use it with \
                            --key mesh.key_secret"
                 .into();

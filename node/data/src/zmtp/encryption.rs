@@ -21,9 +21,9 @@ pub(super) enum Encryption {
 }
 
 impl Encryption {
-    pub(super) fn set_limit(&mut self, most: usize) {
+    pub(super) fn set_limit(&mut self, max_frame_bytes: usize) {
         if let Self::Curve(curve) = self {
-            curve.set_limit(most);
+            curve.set_limit(max_frame_bytes);
         }
     }
 

@@ -86,7 +86,7 @@ mod linux {
 
     /// How many retransmissions, or probes of a closed window, must be unanswered before the host
     /// counts as silent. A bad network can lose one or two.
-    const IN_VAIN: u8 = 3;
+    const MIN_UNANSWERED: u8 = 3;
 
     // The offsets of the fields in `struct tcp_info`, and the end of the last field that is used.
     const RETRANSMITS: usize = 2;
@@ -142,7 +142,7 @@ mod linux {
             let [retransmits] = self.field(RETRANSMITS)?;
             let [probes] = self.field(PROBES)?;
             let since = Duration::from_millis(self.number(LAST_ACK_RECEIVED)?.into());
-            (retransmits.max(probes) >= IN_VAIN).then_some(since)
+            (retransmits.max(probes) >= MIN_UNANSWERED).then_some(since)
         }
 
         fn number(&self, offset: usize) -> Option<u32> {
@@ -166,7 +166,7 @@ mod linux {
                 ("Linux 4.6", 160, [true, true, false]),
                 ("Linux 4.19", INFO_BYTES, [true, true, true]),
             ] {
-                let bytes = [IN_VAIN; INFO_BYTES];
+                let bytes = [MIN_UNANSWERED; INFO_BYTES];
                 let info = Info { bytes, length };
                 let (silence, acks, packets) = (info.silence(), info.acks(), info.packets());
                 let known = [silence.is_some(), acks.is_some(), packets.is_some()];

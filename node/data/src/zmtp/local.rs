@@ -98,13 +98,13 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until `look` returns a value. Only one task may wait on each `news`.
-    async fn wait<T>(&self, news: &Notify, mut look: impl FnMut(&mut State) -> Option<T>) -> T {
+    /// Waits until `check` returns a value. Only one task may wait on each `notify`.
+    async fn wait<T>(&self, notify: &Notify, mut check: impl FnMut(&mut State) -> Option<T>) -> T {
         loop {
-            if let Some(found) = look(&mut self.state()) {
+            if let Some(found) = check(&mut self.state()) {
                 return found;
             }
-            news.notified().await;
+            notify.notified().await;
         }
     }
 }
@@ -127,21 +127,20 @@ impl Local {
     }
 
     pub(super) async fn ready(&self, interest: Interest) -> Ready {
-        let look = |state: &mut State| {
-            let reads = interest.is_readable();
-            let inbound = &state.inbound;
-            let states = [
-                (Ready::READABLE, reads && inbound.bytes > 0),
-                (Ready::READ_CLOSED, reads && inbound.is_ended),
-                (Ready::WRITABLE, interest.is_writable() && state.has_room()),
-            ];
-            states
-                .into_iter()
-                .filter(|it| it.1)
-                .map(|it| it.0)
-                .reduce(|all, it| all | it)
+        let check = |state: &mut State| {
+            let mut ready = Ready::EMPTY;
+            if interest.is_readable() && state.inbound.bytes > 0 {
+                ready |= Ready::READABLE;
+            }
+            if interest.is_readable() && state.inbound.is_ended {
+                ready |= Ready::READ_CLOSED;
+            }
+            if interest.is_writable() && state.has_room() {
+                ready |= Ready::WRITABLE;
+            }
+            if ready.is_empty() { None } else { Some(ready) }
         };
-        self.shared.wait(&self.shared.session, look).await
+        self.shared.wait(&self.shared.session, check).await
     }
 
     /// Reads into the spare capacity of a buffer.
@@ -153,7 +152,9 @@ impl Local {
 
         let count = inbound.bytes.min(buffer.chunk_mut().len());
         let mut left = count;
-        while let Some(chunk) = inbound.chunks.front_mut().filter(|_| left > 0) {
+        while left > 0
+            && let Some(chunk) = inbound.chunks.front_mut()
+        {
             let part = left.min(chunk.len());
             buffer.put_slice(&chunk[..part]);
             chunk.advance(part);
@@ -228,13 +229,13 @@ impl Closer {
         state.inbound.is_ended = true;
         state.outbound.is_ended = true;
         let shared = &self.0;
-        for news in [
+        for notify in [
             &shared.session,
             &shared.reader,
             &shared.writer,
             &shared.closed,
         ] {
-            news.notify_one();
+            notify.notify_one();
         }
         reason
     }
@@ -250,7 +251,7 @@ impl Writer {
     /// Sends whole frames or a part of a frame, as soon as there is room. Returns whether the
     /// session is still open.
     pub async fn send(&self, bytes: Bytes) -> bool {
-        let look = |state: &mut State| match &mut state.inbound {
+        let check = |state: &mut State| match &mut state.inbound {
             inbound if inbound.is_ended => Some(false),
             inbound if inbound.bytes < ROOM => {
                 inbound.push(bytes.clone());
@@ -258,15 +259,15 @@ impl Writer {
             }
             _ => None,
         };
-        let is_sent = self.0.wait(&self.0.writer, look).await;
+        let is_sent = self.0.wait(&self.0.writer, check).await;
         self.0.session.notify_one();
         is_sent
     }
 
     /// Waits until [`Writer::send`] would not wait.
     pub async fn room(&self) {
-        let look = |state: &mut State| (state.inbound.bytes < ROOM).then_some(());
-        self.0.wait(&self.0.writer, look).await;
+        let check = |state: &mut State| (state.inbound.bytes < ROOM).then_some(());
+        self.0.wait(&self.0.writer, check).await;
     }
 
     /// Closes the connection with a reason. The session still reads what was sent.
@@ -301,14 +302,15 @@ impl Reader {
             if let Some(received) = self.try_receive() {
                 return Ok(received);
             }
-            let look = |state: &mut State| match &state.outbound {
+            let check = |state: &mut State| match &state.outbound {
                 outbound if outbound.bytes > 0 => Some(Ok(())),
                 // A half-close without a reason can only come from a stopping node.
-                outbound => outbound
-                    .is_ended
-                    .then(|| Err(state.reason.unwrap_or(CloseReason::Leaving))),
+                outbound if outbound.is_ended => {
+                    Some(Err(state.reason.unwrap_or(CloseReason::Leaving)))
+                }
+                _ => None,
             };
-            self.shared.wait(&self.shared.reader, look).await?;
+            self.shared.wait(&self.shared.reader, check).await?;
         }
     }
 

@@ -185,8 +185,9 @@ impl Pipe {
             while count > 0 && buffer.len() < buffer.capacity() {
                 match self.stream.try_read_buf(buffer) {
                     Ok(more @ 1..) => count += more,
-                    end => {
-                        has_ended = !end.is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock);
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                    Ok(0) | Err(_) => {
+                        has_ended = true;
                         break;
                     }
                 }
@@ -201,13 +202,13 @@ impl Pipe {
     }
 
     /// Reads once, at most this many bytes.
-    pub(crate) fn read_at_most(&mut self, arena: &mut Arena, most: usize) -> io::Result<Read> {
+    pub(crate) fn read_at_most(&mut self, arena: &mut Arena, max_bytes: usize) -> io::Result<Read> {
         let mut arrived = false;
         let mut receive = |buffer: &mut BytesMut| {
             self.was_cut = false;
-            let count = self.stream.try_read_buf(&mut buffer.limit(most))?;
+            let count = self.stream.try_read_buf(&mut buffer.limit(max_bytes))?;
             arrived = count > 0;
-            self.was_cut = count == most;
+            self.was_cut = count == max_bytes;
             Ok(count)
         };
         let Some(encrypted) = &mut self.encrypted else {
@@ -232,7 +233,7 @@ impl Pipe {
             None => self.intake.is_drained(),
         };
         let drained = drained && !self.was_cut;
-        if let Some(stream) = self.stream.stream().filter(|_| drained) {
+        if drained && let Some(stream) = self.stream.stream() {
             stream.clear_readable();
         }
         drained
@@ -289,7 +290,9 @@ impl Pipe {
     pub(crate) fn hold_last_byte(&mut self) {
         if let Some(mut last) = self.out.pop_back() {
             self.held = last.split_off(last.len() - 1).to_vec();
-            self.out.extend((!last.is_empty()).then_some(last));
+            if !last.is_empty() {
+                self.out.push_back(last);
+            }
             self.out_bytes -= 1;
         }
     }
@@ -309,10 +312,11 @@ impl Pipe {
             // A local connection has already copied or charged the slices in `adopt`.
             return;
         }
-        self.out
-            .iter_mut()
-            .filter(|it| it.len() < SHORT_BYTES)
-            .for_each(|it| *it = Bytes::copy_from_slice(it));
+        for slice in &mut self.out {
+            if slice.len() < SHORT_BYTES {
+                *slice = Bytes::copy_from_slice(slice);
+            }
+        }
     }
 
     /// Bytes that are queued and not written.
@@ -361,6 +365,7 @@ impl Pipe {
             return Ok(true);
         }
 
+        // One write offers the socket at most `WRITE_SLICES` slices.
         let unoffered = self.out.len().saturating_sub(WRITE_SLICES);
         let written = self.stream.try_write(&mut self.out);
         self.is_full = self.out.len() > unoffered;

@@ -41,20 +41,24 @@ pub(super) fn write_front(
     Ok(take_front(slices, written, |_| {}))
 }
 
-/// Moves up to `most` bytes from the front to the end of a buffer. Returns how many were moved.
-pub(crate) fn move_front(slices: &mut VecDeque<Bytes>, most: usize, to: &mut BytesMut) -> usize {
-    take_front(slices, most, |bytes| to.extend_from_slice(bytes))
+/// Moves up to `max_bytes` from the front to the end of a buffer. Returns the number of bytes.
+pub(crate) fn move_front(
+    slices: &mut VecDeque<Bytes>,
+    max_bytes: usize,
+    to: &mut BytesMut,
+) -> usize {
+    take_front(slices, max_bytes, |bytes| to.extend_from_slice(bytes))
 }
 
-/// Takes up to `most` bytes from the front, without copying them.
-pub(super) fn split_front(slices: &mut VecDeque<Bytes>, mut most: usize) -> Vec<Bytes> {
+/// Takes up to `max_bytes` from the front, without copying them.
+pub(super) fn split_front(slices: &mut VecDeque<Bytes>, mut max_bytes: usize) -> Vec<Bytes> {
     let mut taken = Vec::new();
-    while most > 0
+    while max_bytes > 0
         && let Some(first) = slices.front_mut()
     {
-        let count = most.min(first.len());
+        let count = max_bytes.min(first.len());
         taken.push(first.split_to(count));
-        most -= count;
+        max_bytes -= count;
         if first.is_empty() {
             slices.pop_front();
         }
@@ -62,19 +66,23 @@ pub(super) fn split_front(slices: &mut VecDeque<Bytes>, mut most: usize) -> Vec<
     taken
 }
 
-fn take_front(slices: &mut VecDeque<Bytes>, most: usize, mut each: impl FnMut(&[u8])) -> usize {
-    let mut left = most;
+fn take_front(
+    slices: &mut VecDeque<Bytes>,
+    max_bytes: usize,
+    mut each: impl FnMut(&[u8]),
+) -> usize {
+    let mut left = max_bytes;
     while let Some(first) = slices.front_mut() {
         if left < first.len() {
             each(&first[..left]);
             first.advance(left);
-            return most;
+            return max_bytes;
         }
         each(first);
         left -= first.len();
         slices.pop_front();
     }
-    most - left
+    max_bytes - left
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use super::handshake::{HandshakeError, Keys, Pending, Policy, connect_as};
 
 /// The most bytes that may wait in each direction. Above this, the tunnel stops reading from the
 /// sending side.
-const MOST_WAITING: usize = 1 << 20;
+const MAX_WAITING_BYTES: usize = 1 << 20;
 
 /// How often to check for a reset from the node, after the node has half-closed the connection.
 const RESET_POLL: Duration = Duration::from_millis(50);
@@ -110,8 +110,8 @@ struct Tunnel {
     to_local: BytesMut,
     /// Whether the local side uses a stream of bytes instead of frames.
     is_raw: bool,
-    local_over: bool,
-    remote_over: bool,
+    local_ended: bool,
+    remote_ended: bool,
 }
 
 impl Tunnel {
@@ -126,32 +126,32 @@ impl Tunnel {
             left: 0,
             to_local: BytesMut::new(),
             is_raw: false,
-            local_over: false,
-            remote_over: false,
+            local_ended: false,
+            remote_ended: false,
         }
     }
 
     async fn run(&mut self) -> io::Result<()> {
         loop {
             let writes = !self.to_remote.is_empty() || self.encrypted.is_writing();
-            if self.local_over && !writes {
+            if self.local_ended && !writes {
                 // Half-close only after everything is written, so that the node reads all of it.
                 let _ = SockRef::from(&self.remote).shutdown(Shutdown::Write);
             }
 
-            if self.remote_over && self.to_local.is_empty() {
+            if self.remote_ended && self.to_local.is_empty() {
                 let _ = SockRef::from(&self.local).shutdown(Shutdown::Write);
-                if self.local_over {
+                if self.local_ended {
                     return Ok(());
                 }
             }
 
             let waiting: usize = self.to_remote.iter().map(Bytes::len).sum();
-            let reads_local = !self.local_over && waiting < MOST_WAITING;
-            let reads_remote = !self.remote_over && self.to_local.len() < MOST_WAITING;
+            let reads_local = !self.local_ended && waiting < MAX_WAITING_BYTES;
+            let reads_remote = !self.remote_ended && self.to_local.len() < MAX_WAITING_BYTES;
             tokio::select! {
                 // After the end of the remote stream, only the socket's error reveals a reset.
-                () = tokio::time::sleep(RESET_POLL), if self.remote_over && !self.local_over => {
+                () = tokio::time::sleep(RESET_POLL), if self.remote_ended && !self.local_ended => {
                     if let Some(error) = self.remote.take_error()? {
                         return Err(error);
                     }
@@ -168,16 +168,17 @@ impl Tunnel {
 
     fn serve_local(&mut self, ready: Ready, reads: bool) -> io::Result<()> {
         if ready.is_writable() && !self.to_local.is_empty() {
-            let written = tried(self.local.try_write(&self.to_local))?;
+            let written = unless_blocked(self.local.try_write(&self.to_local))?;
             self.to_local.advance(written.unwrap_or(0));
         }
 
-        if !reads || !ready.is_readable() && !ready.is_read_closed() {
+        let is_readable = ready.is_readable() || ready.is_read_closed();
+        if !reads || !is_readable {
             return Ok(());
         }
 
         self.partial.reserve(64 << 10);
-        self.local_over = tried(self.local.try_read_buf(&mut self.partial))? == Some(0);
+        self.local_ended = unless_blocked(self.local.try_read_buf(&mut self.partial))? == Some(0);
         if self.is_raw {
             self.frame_partial();
             return Ok(());
@@ -231,9 +232,10 @@ impl Tunnel {
             remote, encrypted, ..
         } = self;
         if ready.is_writable() {
-            tried(encrypted.write(&mut self.to_remote, |bytes| remote.try_write(bytes)))?;
+            unless_blocked(encrypted.write(&mut self.to_remote, |bytes| remote.try_write(bytes)))?;
         }
-        if !reads || !ready.is_readable() && !ready.is_read_closed() {
+        let is_readable = ready.is_readable() || ready.is_read_closed();
+        if !reads || !is_readable {
             return Ok(());
         }
 
@@ -245,7 +247,7 @@ impl Tunnel {
             };
             to.reserve(64 << 10);
             let read = |incoming: &mut BytesMut| remote.try_read_buf(incoming);
-            self.remote_over = tried(encrypted.read(to, read))? == Some(0);
+            self.remote_ended = unless_blocked(encrypted.read(to, read))? == Some(0);
             // Keep reading, because the socket does not signal frames that are already decrypted.
             if !encrypted.has_open() {
                 break;
@@ -253,7 +255,7 @@ impl Tunnel {
         }
 
         self.unframe();
-        if self.remote_over {
+        if self.remote_ended {
             // Stop the keepalive probes. The node has closed its side, so its host may go away
             // before the program closes the other side.
             let _ = SockRef::from(&self.remote).set_keepalive(false);
@@ -273,7 +275,7 @@ async fn ready(stream: &TcpStream, read: bool, write: bool) -> io::Result<Ready>
 }
 
 /// The result of a non-blocking operation, or `None` if it would block.
-fn tried(result: io::Result<usize>) -> io::Result<Option<usize>> {
+fn unless_blocked(result: io::Result<usize>) -> io::Result<Option<usize>> {
     match result {
         Ok(count) => Ok(Some(count)),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),

@@ -94,11 +94,18 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                 return Err(End::TooLarge);
             }
             self.left = length as usize;
-            self.fragmented = (!header.is_final).then_some(before + self.left);
+            self.fragmented = if header.is_final {
+                None
+            } else {
+                Some(before + self.left)
+            };
         }
 
         let bytes = self.read_data().await?;
-        let left = self.fragmented.is_none().then_some(self.left);
+        let left = match self.fragmented {
+            Some(_) => None,
+            None => Some(self.left),
+        };
         Ok(Piece::Data { bytes, left })
     }
 
@@ -121,7 +128,8 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             if let Some((header, length)) = parsed {
                 self.stream.consume(cursor.position() as usize - known);
                 let has_extension = header.rsv1 || header.rsv2 || header.rsv3;
-                if has_extension || header.mask.is_some() != (self.role == Role::Server) {
+                let must_be_masked = self.role == Role::Server;
+                if has_extension || header.mask.is_some() != must_be_masked {
                     return Err(End::Invalid);
                 }
                 self.mask = header.mask.unwrap_or_default();
@@ -155,11 +163,11 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         Ok(self.unmask(data))
     }
 
-    /// Waits for at least one byte, and returns up to `most` bytes.
-    async fn arrived(&mut self, most: usize) -> Result<&[u8], End> {
+    /// Waits for at least one byte, and returns up to `max_bytes`.
+    async fn arrived(&mut self, max_bytes: usize) -> Result<&[u8], End> {
         match self.stream.fill_buf().await {
             Ok([]) | Err(_) => Err(End::Closed),
-            Ok(bytes) => Ok(&bytes[..most.min(bytes.len())]),
+            Ok(bytes) => Ok(&bytes[..max_bytes.min(bytes.len())]),
         }
     }
 

@@ -22,16 +22,16 @@ const FIRST_CHECK: Duration = Duration::from_millis(1600);
 /// The factor, in tenths, by which each check is later than the previous check. By default, libzmq
 /// waits one PING interval for an answer. So with a factor below 2, one check falls between the
 /// first PING and the client's timeout.
-const LATER: u32 = 18;
+const CHECK_FACTOR_TENTHS: u32 = 18;
 
 /// A check reads the data that has arrived, plus this many bytes that may still wait in the
 /// client's kernel.
 const CHECK_BYTES: usize = 3 << 20;
 
 /// The data that was read ahead from one client.
-pub(super) struct Ahead<'a> {
+pub(super) struct ReadAhead<'a> {
     driver: &'a Driver,
-    waiting: VecDeque<(Scanned, usize)>,
+    waiting: VecDeque<Buffered>,
     /// The size of the incomplete message that follows the data in `waiting`.
     partial: usize,
     since: Instant,
@@ -39,12 +39,18 @@ pub(super) struct Ahead<'a> {
     /// Bytes that the current check may still read.
     left: usize,
     /// Whether the checks have ended, or were never needed.
-    over: bool,
+    is_finished: bool,
 }
 
-impl<'a> Ahead<'a> {
-    /// Creates the state for a new client.
-    pub(super) fn new(driver: &'a Driver, worthwhile: bool) -> Self {
+/// The result of one read from a paused client.
+struct Buffered {
+    scanned: Scanned,
+    bytes: usize,
+}
+
+impl<'a> ReadAhead<'a> {
+    /// Creates the state for a new client. A client that answers no PINGs is never checked.
+    pub(super) fn new(driver: &'a Driver, answers_pings: bool) -> Self {
         Self {
             driver,
             waiting: VecDeque::new(),
@@ -52,18 +58,18 @@ impl<'a> Ahead<'a> {
             since: Instant::now(),
             next_check: FIRST_CHECK,
             left: 0,
-            over: !worthwhile,
+            is_finished: !answers_pings,
         }
     }
 
     /// Whether to read from a client although it is paused.
     pub(super) fn is_reading(&self) -> bool {
-        self.left > 0 && !self.over && self.driver.ahead.get() < self.driver.most_ahead
+        self.left > 0 && !self.is_finished && self.driver.ahead.get() < self.driver.max_ahead
     }
 
     /// The size of the data that is processed next.
     pub(super) fn next_bytes(&self) -> Option<usize> {
-        self.waiting.front().map(|it| it.1)
+        self.waiting.front().map(|it| it.bytes)
     }
 
     fn set_partial(&mut self, bytes: usize) {
@@ -74,10 +80,10 @@ impl<'a> Ahead<'a> {
     /// Starts a check if one is due. `arrived` is the number of bytes that wait in the socket.
     pub(super) fn tick(&mut self, arrived: usize) {
         if self.since.elapsed() >= self.next_check {
-            self.next_check = self.next_check * LATER / 10;
+            self.next_check = self.next_check * CHECK_FACTOR_TENTHS / 10;
             let room = self
                 .driver
-                .most_ahead
+                .max_ahead
                 .saturating_sub(self.driver.ahead.get());
             self.left = room.min(arrived + CHECK_BYTES);
         }
@@ -85,23 +91,23 @@ impl<'a> Ahead<'a> {
 
     /// Ends the checks, because it is known whether the client sends PINGs.
     pub(super) fn end(&mut self) {
-        self.over = true;
+        self.is_finished = true;
     }
 
     fn push(&mut self, scanned: Scanned, bytes: usize) {
         self.left = self.left.saturating_sub(bytes);
         self.driver.ahead.set(self.driver.ahead.get() + bytes);
-        self.waiting.push_back((scanned, bytes));
+        self.waiting.push_back(Buffered { scanned, bytes });
     }
 
     fn pop(&mut self) -> Option<Scanned> {
-        let (scanned, bytes) = self.waiting.pop_front()?;
+        let Buffered { scanned, bytes } = self.waiting.pop_front()?;
         self.driver.ahead.set(self.driver.ahead.get() - bytes);
         Some(scanned)
     }
 }
 
-impl Drop for Ahead<'_> {
+impl Drop for ReadAhead<'_> {
     fn drop(&mut self) {
         self.set_partial(0);
         while self.pop().is_some() {}
@@ -122,7 +128,7 @@ impl Session<'_> {
                 self.ahead.push(scanned, bytes);
             }
             Ok(Read::Blocked) => {}
-            Ok(Read::More) => self.hold.update(self.pipe.incomplete(), false),
+            Ok(Read::More) => self.reservation.update(self.pipe.incomplete(), false),
             // A later read finds the end of the connection again, after the waiting data has been
             // processed.
             Ok(Read::Closed) | Err(_) => self.ahead.end(),
@@ -134,13 +140,13 @@ impl Session<'_> {
     /// Processes the data that was read ahead. Returns whether there was any.
     pub(super) fn take_ahead(&mut self) -> Result<bool, CloseReason> {
         self.ahead.set_partial(0);
-        let mut any = false;
+        let mut has_processed = false;
         while self.may_read()
             && let Some(scanned) = self.ahead.pop()
         {
             self.take(scanned)?;
-            any = true;
+            has_processed = true;
         }
-        Ok(any)
+        Ok(has_processed)
     }
 }

@@ -8,8 +8,7 @@ use crate::zmtp::frames::FrameError;
 
 impl Session<'_> {
     pub(super) fn refuse_excess(&self, excess: &Excess) {
-        let said = &self.handle.received_messages;
-        said.set(said.get() + 1);
+        self.handle.received_messages.update(|count| count + 1);
         let text = match excess.limit {
             FrameError::TooManyFrames => format!(
                 "a message has at most {} frames: send fewer, or raise --max-frames of the node",

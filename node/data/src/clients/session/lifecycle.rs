@@ -6,7 +6,7 @@ use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::text;
 
 use super::Session;
-use crate::clients::listener::Shaken;
+use crate::clients::listener::Established;
 use crate::driver::{Driver, entrance};
 use crate::report::EventKind;
 use crate::zmtp::CloseReason;
@@ -39,7 +39,9 @@ impl Session<'_> {
 
         self.id = driver.next_client();
         self.connection.borrow_mut().set_client(self.id);
-        (driver.clients.borrow_mut()).extend(info.map(|it| (self.id, it)));
+        if let Some(info) = info {
+            driver.clients.borrow_mut().insert(self.id, info);
+        }
         self.enter();
         if has_notices {
             driver.input(|core, _| core.continue_notices(self.id));
@@ -47,19 +49,18 @@ impl Session<'_> {
     }
 
     pub(super) fn remember_prefixes(&mut self) {
-        if let Some((export, endpoint)) = self.export.take().zip(self.endpoint.as_ref()) {
+        if let Some(export) = self.export.take()
+            && let Some(endpoint) = &self.endpoint
+        {
             let is_starting = self.connection.borrow().is_renewing(self.driver.now());
             endpoint.former.replace(export.end(is_starting));
         }
     }
 
     pub(super) fn report_early_end(&self, name: &Bytes) {
-        if self
-            .driver
-            .early_ends
-            .borrow_mut()
-            .note(name, self.driver.now())
-        {
+        let driver = self.driver;
+        let should_warn = driver.early_ends.borrow_mut().note(name, driver.now());
+        if should_warn {
             tracing::warn!(peer = %self.peer, queue = ?text::of(name), "a program keeps ending \
                 soon after its start, which loses the messages in its socket: repair it");
         }
@@ -94,9 +95,7 @@ impl Session<'_> {
             .driver
             .input(|core, now| core.endpoints(now).may_publish(address));
         if may_publish == Some(false) {
-            self.handle.refused.set(Some(CloseReason::Leaving));
-            self.handle.closing.set(true);
-            self.handle.wake.notify_one();
+            self.handle.close(CloseReason::Leaving);
         }
         may_publish == Some(true)
     }
@@ -119,12 +118,12 @@ impl Session<'_> {
     }
 }
 
-pub(super) fn profile(shaken: &Shaken) -> Profile {
-    let endpoint = shaken.endpoint.as_deref();
-    let route = match shaken.stream.stream() {
-        _ if shaken.web.is_some() => Route::Web,
+pub(super) fn profile(established: &Established) -> Profile {
+    let endpoint = established.endpoint.as_deref();
+    let route = match established.stream.stream() {
+        _ if established.web.is_some() => Route::Web,
         Some(stream) if stream.as_tcp().is_none() => Route::Ipc,
-        _ if shaken.peer.ip().is_loopback() => Route::Loopback,
+        _ if established.peer.ip().is_loopback() => Route::Loopback,
         _ => Route::Network,
     };
 
@@ -134,12 +133,12 @@ pub(super) fn profile(shaken: &Shaken) -> Profile {
         None => Opening::Accepted,
     };
     Profile {
-        kind: shaken.kind.clone(),
-        entrance: entrance(&shaken.remote.socket_type, endpoint),
+        kind: established.kind.clone(),
+        entrance: entrance(&established.remote.socket_type, endpoint),
         route,
         opening,
-        answers_pings: shaken.remote.answers_pings,
-        is_encrypted: shaken.cipher.is_some(),
+        answers_pings: established.remote.answers_pings,
+        is_encrypted: established.cipher.is_some(),
         can_refuse_writes: route == Route::Ipc || cfg!(target_os = "linux"),
     }
 }

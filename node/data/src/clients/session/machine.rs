@@ -12,7 +12,7 @@ use crate::zmtp::CloseReason;
 impl Session<'_> {
     /// Passes an input to the `Connection`, and executes its outputs. Fails if the connection must
     /// be closed.
-    pub(super) fn tell(&mut self, input: Input) -> Result<(), CloseReason> {
+    pub(super) fn handle_input(&mut self, input: Input) -> Result<(), CloseReason> {
         self.driver.read(|core| {
             let facts = Facts {
                 core,
@@ -33,14 +33,14 @@ impl Session<'_> {
     /// Moves messages from the core to the socket's queue.
     pub(super) fn fill(&mut self) -> Result<Taken, CloseReason> {
         let mut taken = Taken::default();
-        let is_early = self.responds_at.is_some_and(|at| Instant::now() < at);
-        if !self.has_subscribed || is_early && !self.may_read() {
+        let may_delay_response = self.responds_at.is_some_and(|at| Instant::now() < at);
+        if !self.has_subscribed || (may_delay_response && !self.may_read()) {
             return Ok(taken);
         }
 
         let driver = self.driver;
         let woken = self.driver.woken_clients.get();
-        taken.is_all = driver.input(|core, now| {
+        taken.is_exhausted = driver.input(|core, now| {
             let mut connection = self.connection.borrow_mut();
             let export = self.export.as_ref();
             let filter =
@@ -53,7 +53,7 @@ impl Session<'_> {
                             None => self.pipe.queue(bytes),
                         }
                         connection.note_queued(self.pipe.written() + self.pipe.unwritten() as u64);
-                        taken.is_any = true;
+                        taken.has_messages = true;
                     }
                     Write::Commands(bytes) => self.pipe.queue(bytes),
                     Write::Blocked => return false,
@@ -62,14 +62,16 @@ impl Session<'_> {
             }
         });
         // The core's outputs may have queued more messages, which a half-close must not cut off.
-        taken.is_all &= driver.woken_clients.get() == woken;
+        if driver.woken_clients.get() != woken {
+            taken.is_exhausted = false;
+        }
 
-        if taken.is_any {
+        if taken.has_messages {
             if matches!(self.kind, ClientKind::DialedRouter { .. }) {
                 self.replies_before = Some(self.handle.received_messages.get());
                 self.ask_for_successor();
             }
-            self.tell(Input::Filled)?;
+            self.handle_input(Input::Filled)?;
         }
         Ok(taken)
     }

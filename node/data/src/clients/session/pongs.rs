@@ -12,7 +12,7 @@ use crate::zmtp::{CloseReason, heartbeat};
 /// How often a client that sends PINGs gets a PONG while the node does not read it. The client
 /// closes the connection if it receives nothing for its `ZMQ_HEARTBEAT_TIMEOUT`, which the node
 /// does not know.
-pub(super) const HELD_PONG_EVERY: Duration = Duration::from_millis(100);
+pub(super) const PAUSED_PONG_EVERY: Duration = Duration::from_millis(100);
 
 /// How often a client gets a PONG while its PINGs wait behind its data. This is longer than the
 /// PING interval of `zmesh-client`, and shorter than its timeout.
@@ -26,11 +26,11 @@ impl Session<'_> {
         self.answered_at = (data.len() == NUMBERED_PING_BYTES).then(Instant::now);
         self.ahead.end();
         self.send_pong(data);
-        self.tell(Input::Ping)
+        self.handle_input(Input::Ping)
     }
 
     /// Answers PINGs of a client that the node does not read at the moment.
-    pub(super) fn answer_held(&mut self) -> Result<(), CloseReason> {
+    pub(super) fn answer_while_paused(&mut self) -> Result<(), CloseReason> {
         // The client's requests have no deadline, so the node may never read from it again. Check
         // for a closed connection here instead.
         let is_requester = matches!(self.kind, ClientKind::Requester { .. });

@@ -36,7 +36,7 @@ impl Session<'_> {
         let driver = self.driver;
         let mut turn = ReadTurn::begin(self.driver);
         loop {
-            if !self.may_read() || !self.hold.may_grow()? {
+            if !self.may_read() || !self.reservation.may_grow()? {
                 return Ok(());
             }
 
@@ -51,11 +51,11 @@ impl Session<'_> {
                 Read::Blocked => return Ok(()),
                 Read::Closed => return Err(CloseReason::PeerClosed),
                 Read::More => {
-                    self.tell(connection::Input::Heard)?;
-                    self.hold.update(self.pipe.incomplete(), false);
+                    self.handle_input(connection::Input::Heard)?;
+                    self.reservation.update(self.pipe.incomplete(), false);
                 }
                 Read::Data(data) => {
-                    self.tell(connection::Input::Heard)?;
+                    self.handle_input(connection::Input::Heard)?;
                     self.scan(data)?;
                     let scanned = std::mem::take(&mut self.scanned);
                     let records = || driver.read(|core| core.router().ordered_records());
@@ -80,7 +80,7 @@ impl Session<'_> {
 
     /// Takes the messages that another thread is still decrypting, after a write has failed.
     pub(super) async fn read_rest(&mut self) -> Result<(), CloseReason> {
-        while self.may_read() && self.hold.may_grow()? && self.pipe.decrypted().await {
+        while self.may_read() && self.reservation.may_grow()? && self.pipe.decrypted().await {
             self.read().await?;
         }
         Ok(())
@@ -93,13 +93,12 @@ impl Session<'_> {
     }
 
     pub(super) fn read_once(&mut self) -> io::Result<Read> {
-        let limit = self
-            .driver
-            .incomplete
-            .read_limit()
-            .filter(|_| !self.hold.is_large());
+        let limit = match self.driver.incomplete.read_limit() {
+            Some(limit) if !self.reservation.is_large() => limit,
+            _ => usize::MAX,
+        };
         let arena = &mut self.driver.arena.borrow_mut();
-        self.pipe.read_at_most(arena, limit.unwrap_or(usize::MAX))
+        self.pipe.read_at_most(arena, limit)
     }
 
     /// Finds the messages in the received data, and executes ZMTP commands.
@@ -116,14 +115,16 @@ impl Session<'_> {
         pipe.scan::<FrameError>(data, *limits, scanned, |body| {
             requests.extend(Request::of_command(body));
             number = number.max(heartbeat::pong_number(body));
-            count += usize::from(matches!(command_parts(body), Some((b"PONG", _))));
+            if let Some((b"PONG", _)) = command_parts(body) {
+                count += 1;
+            }
             ControlFlow::Continue(())
         })?;
 
         let has_ended = !self.scanned.spans.is_empty();
-        self.hold.update(self.pipe.incomplete(), has_ended);
+        self.reservation.update(self.pipe.incomplete(), has_ended);
         if count > 0 {
-            self.tell(connection::Input::Pongs { count, number })?;
+            self.handle_input(connection::Input::Pongs { count, number })?;
         }
         for request in requests {
             self.handle_request(request)?;
@@ -170,7 +171,7 @@ impl Session<'_> {
             self.refuse_excess(excess);
         }
         let has_messages = !spans.is_empty();
-        self.tell(connection::Input::Received { has_messages })?;
+        self.handle_input(connection::Input::Received { has_messages })?;
 
         // The next read reuses the vector of spans, but not the bytes that they refer to.
         self.scanned.spans = spans;
@@ -181,10 +182,10 @@ impl Session<'_> {
     /// gets notices over another connection.
     fn take_notices(&mut self, chunk: &[u8], spans: &mut Vec<Span>) -> Result<(), CloseReason> {
         let is_command = |it: &Span| it.frames == 1 && it.topic(chunk) == b"$zmesh.notices";
-        let is_own = self.kind == ClientKind::Publisher && self.endpoint.is_none();
-        if is_own && spans.first().is_some_and(is_command) {
+        let accepts_command = self.kind == ClientKind::Publisher && self.endpoint.is_none();
+        if accepts_command && spans.first().is_some_and(is_command) {
             spans.remove(0);
-            self.tell(connection::Input::GetsNotices)?;
+            self.handle_input(connection::Input::GetsNotices)?;
         }
         Ok(())
     }
@@ -212,8 +213,11 @@ impl Session<'_> {
             },
             Request::Cancel(prefix) => {
                 self.note_wildcard(&prefix, false);
-                let parts = self.export.as_mut().map(|it| it.unsubscribe(&prefix));
-                for prefix in parts.unwrap_or_else(|| vec![prefix.to_vec()]) {
+                let cancelled = match &mut self.export {
+                    Some(export) => export.unsubscribe(&prefix),
+                    None => vec![prefix],
+                };
+                for prefix in cancelled {
                     self.driver.handle(Input::Unsubscribe(self.id, &prefix));
                 }
             }
@@ -224,7 +228,7 @@ impl Session<'_> {
 
     fn subscribe(&mut self, prefix: &[u8]) -> Result<(), CloseReason> {
         let is_name = is_name(prefix);
-        self.tell(connection::Input::Subscribed { is_name })?;
+        self.handle_input(connection::Input::Subscribed { is_name })?;
         if let Some(hint) = text::wildcard_hint(prefix)
             && self.driver.should_log("wildcard")
         {

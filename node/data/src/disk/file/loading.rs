@@ -31,7 +31,7 @@ impl Loaded {
     }
 
     /// Whether the log itself shows that some of its records are missing from `rows`.
-    pub(in crate::disk) fn lacks_records(&self) -> bool {
+    pub(in crate::disk) fn has_missing_records(&self) -> bool {
         self.tail.is_absent || self.tail.highest > self.commits()
     }
 }
@@ -48,8 +48,8 @@ pub(super) fn load_with_wal(
     let stamp = stamp_of(database)?;
     let names_wal = matches!(checked, Checked::AllWithWal(_));
     let tail = match (checked, &stamp) {
-        (Checked::AllWithWal(key), Some(it)) => {
-            wal::read(&wal::path_beside(path), &key, it.commits)?
+        (Checked::AllWithWal(key), Some(stamp)) => {
+            wal::read(&wal::path_beside(path), &key, stamp.commits)?
         }
         _ => Tail::default(),
     };

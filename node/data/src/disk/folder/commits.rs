@@ -89,7 +89,8 @@ impl Folder {
         self.unfolded.records.push(record);
 
         let now = Instant::now();
-        self.unfolded.times.get_or_insert((now, now)).1 = now;
+        let (_, last) = self.unfolded.times.get_or_insert((now, now));
+        *last = now;
         Ok(true)
     }
 

@@ -62,10 +62,11 @@ impl Folder {
         self.put_back()?;
         let file = DataFile::open(&self.path.join(DATA), &self.progress)?;
         let own = &self.stamp;
-        let found = file
-            .stamp()?
-            .filter(|it| (&it.cluster, &it.name) == (&own.cluster, &own.name));
-        if found.is_none_or(|it| it.commits < self.folded_commits) {
+        let is_current = file.stamp()?.is_some_and(|found| {
+            let is_own = found.cluster == own.cluster && found.name == own.name;
+            is_own && found.commits >= self.folded_commits
+        });
+        if !is_current {
             return Err(FileError::Damaged("it lacks its last commits".into()));
         }
         self.is_damaged = false;

@@ -30,8 +30,12 @@ impl Folder {
             return Ok(());
         }
 
-        let has_replicas =
-            earlier.is_none_or(|it| it == WITH_REPLICAS) && (self.is_replicated || !is_new);
+        let earlier_has_replicas = earlier.is_none_or(|content| content == WITH_REPLICAS);
+        let has_replicas = if is_new {
+            earlier_has_replicas && self.is_replicated
+        } else {
+            earlier_has_replicas
+        };
         if is_new {
             self.remember_loss(has_replicas)?;
         }

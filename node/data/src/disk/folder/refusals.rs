@@ -20,7 +20,7 @@ pub(super) fn check_stamp(
              `zmesh restore`"
         )));
     };
-    if (&found.cluster, &found.name) != (&own.cluster, &own.name) {
+    if found.cluster != own.cluster || found.name != own.name {
         return Err(FolderError(format!(
             "the folder {folder} belongs to the node {0} of the cluster {1}: start it with \
              --name {0} --cluster {1}, or give this node another --data-dir. To start \
@@ -62,7 +62,8 @@ pub(super) fn check_commits(
 
     let mut known = loaded.tail.highest.max(witnessed.unwrap_or(0));
     // Without the lock file, nothing shows that the log has its last records.
-    if loaded.tail.is_given_up || loaded.names_wal && witnessed.is_none() {
+    let is_log_unverified = loaded.names_wal && witnessed.is_none();
+    if loaded.tail.is_given_up || is_log_unverified {
         known = known.max(loaded.commits() + 1);
     }
     let missing = known.saturating_sub(loaded.commits());

@@ -10,14 +10,14 @@ use crate::zmtp::intake::ARENA_BYTES;
 /// Twice the largest send buffer that Linux gives a socket by default.
 const MAX_BYTES: usize = 8 << 20;
 
-/// Invariant: `used` is the total capacity of all `Ahead` buffers of the node. An empty buffer has
-/// no capacity.
-pub(super) struct Ahead<'a> {
+/// Invariant: `used` is the total capacity of all `ReadAhead` buffers of the node. An empty buffer
+/// has no capacity.
+pub(super) struct ReadAhead<'a> {
     bytes: VecDeque<u8>,
     used: &'a Cell<usize>,
 }
 
-impl<'a> Ahead<'a> {
+impl<'a> ReadAhead<'a> {
     pub(super) fn new(used: &'a Cell<usize>) -> Self {
         let bytes = VecDeque::new();
         Self { bytes, used }
@@ -29,9 +29,13 @@ impl<'a> Ahead<'a> {
 
     /// How many more bytes fit into this buffer. All connections share `budget`.
     pub(super) fn room(&self, budget: usize) -> usize {
-        let most = self.bytes.capacity() + budget.saturating_sub(self.used.get());
-        let most = most.min(MAX_BYTES).checked_ilog2().map_or(0, |it| 1 << it);
-        usize::saturating_sub(most, self.bytes.len())
+        let available = self.bytes.capacity() + budget.saturating_sub(self.used.get());
+        // Round down, because `push` reserves a power of two.
+        let capacity: usize = match available.min(MAX_BYTES).checked_ilog2() {
+            Some(exponent) => 1 << exponent,
+            None => 0,
+        };
+        capacity.saturating_sub(self.bytes.len())
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) {
@@ -43,10 +47,10 @@ impl<'a> Ahead<'a> {
         self.used.set(others + self.bytes.capacity());
     }
 
-    pub(super) fn take(&mut self, most: usize) -> Bytes {
+    pub(super) fn take(&mut self, max_bytes: usize) -> Bytes {
         let taken = self
             .bytes
-            .copy_to_bytes(self.bytes.len().min(most).min(ARENA_BYTES));
+            .copy_to_bytes(self.bytes.len().min(max_bytes).min(ARENA_BYTES));
         if self.bytes.is_empty() {
             *self = Self::new(self.used);
         }
@@ -54,7 +58,7 @@ impl<'a> Ahead<'a> {
     }
 }
 
-impl Drop for Ahead<'_> {
+impl Drop for ReadAhead<'_> {
     fn drop(&mut self) {
         self.used.set(self.used.get() - self.bytes.capacity());
     }
@@ -67,7 +71,7 @@ mod tests {
     #[test]
     fn connections_share_the_budget_and_return_it() {
         let used = Cell::new(0);
-        let [mut first, mut second] = [(); 2].map(|()| Ahead::new(&used));
+        let [mut first, mut second] = [(); 2].map(|()| ReadAhead::new(&used));
         first.push(&[1; 60]);
         assert_eq!([first.room(100), second.room(100)], [4, 32]);
         second.push(&[2; 32]);

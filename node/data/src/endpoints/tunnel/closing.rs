@@ -70,7 +70,8 @@ impl<'a> Closing<'a> {
         let is_kept = tunnel == Tunnel::Leaving
             && now < self.busy_until.get()
             && self.removed_for + LAST_CHANCE < REMOVAL_TIMEOUT;
-        !is_busy && !is_kept || self.removed_for >= REMOVAL_TIMEOUT
+        let may_close = !is_busy && !is_kept;
+        may_close || self.removed_for >= REMOVAL_TIMEOUT
     }
 }
 

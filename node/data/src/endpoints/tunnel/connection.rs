@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use zmesh_core::core::TunnelStatus;
 use zmesh_core::output::TunnelId;
 
-use super::ahead::Ahead;
+use super::ahead::ReadAhead;
 use super::closing::{CHECK_EVERY, Closing, Tunnel};
 use super::{NEEDS_KEY, admits, report};
 use crate::driver::{Driver, EndpointState, Phase};
@@ -58,7 +58,7 @@ struct Connection<'a> {
     driver: &'a Driver,
     id: TunnelId,
     stream: Stream,
-    ahead: Ahead<'a>,
+    ahead: ReadAhead<'a>,
     /// The bytes that were discarded since the last one was passed on.
     discarded: usize,
     is_reading: bool,
@@ -89,7 +89,7 @@ pub(super) async fn carry(
         driver,
         id,
         stream,
-        ahead: Ahead::new(driver.tunnels.ahead_bytes()),
+        ahead: ReadAhead::new(driver.tunnels.ahead_bytes()),
         discarded: 0,
         is_reading: true,
         writing: Writing::Open,
@@ -157,7 +157,8 @@ impl Connection<'_> {
     }
 
     fn is_done(&self) -> bool {
-        !self.is_reading && self.writing != Writing::Open || self.discarded > MAX_DISCARDED_BYTES
+        let has_ended_both_ways = !self.is_reading && self.writing != Writing::Open;
+        has_ended_both_ways || self.discarded > MAX_DISCARDED_BYTES
     }
 
     fn receive(&self, room: usize) -> io::Result<Read> {
@@ -265,6 +266,10 @@ impl Connection<'_> {
             self.lingered_for += CHECK_EVERY;
         }
         let is_reset = !self.is_reading && !matches!(self.stream.socket().take_error(), Ok(None));
-        is_reset || self.lingered_for >= LINGER || tcp.and_then(host::silence) >= Some(HOST_TIMEOUT)
+        if is_reset || self.lingered_for >= LINGER {
+            return true;
+        }
+        tcp.and_then(host::silence)
+            .is_some_and(|silence| silence >= HOST_TIMEOUT)
     }
 }

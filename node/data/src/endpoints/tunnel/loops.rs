@@ -8,6 +8,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use crate::driver::Driver;
+use crate::settings::Role;
 use crate::zmtp::stream::Stream;
 
 pub(super) const LOOP: &str = "the tunnel connects to its own bound end: on the server's host, \
@@ -18,24 +19,32 @@ pub(super) fn fingerprint(
     driver: &Driver,
     name: &str,
     stream: &Stream,
-    is_dialed: bool,
+    role: Role,
 ) -> Option<String> {
-    let ends = ends(stream, is_dialed).ok()?;
+    let ends = ends(stream, role).ok()?;
     Some(format!("{name} {} {ends}", driver.me.host))
 }
 
 /// Describes the client's end of a connection, followed by the server's end.
-fn ends(stream: &Stream, is_dialed: bool) -> io::Result<String> {
-    let tcp = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port());
-    Ok(match (stream, is_dialed) {
-        (Stream::Tcp(it), true) => format!("{} {}", tcp(it.local_addr()?), tcp(it.peer_addr()?)),
-        (Stream::Tcp(it), false) => format!("{} {}", tcp(it.peer_addr()?), tcp(it.local_addr()?)),
+fn ends(stream: &Stream, role: Role) -> io::Result<String> {
+    let canonical = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port());
+    Ok(match (stream, role) {
+        (Stream::Tcp(tcp), _) => {
+            let local = canonical(tcp.local_addr()?);
+            let peer = canonical(tcp.peer_addr()?);
+            match role {
+                Role::Connect => format!("{local} {peer}"),
+                Role::Bind => format!("{peer} {local}"),
+            }
+        }
         #[cfg(unix)]
-        (Stream::Ipc(it), true) => format!("{} {:?}", std::process::id(), it.peer_addr()?),
+        (Stream::Ipc(ipc), Role::Connect) => {
+            format!("{} {:?}", std::process::id(), ipc.peer_addr()?)
+        }
         #[cfg(unix)]
-        (Stream::Ipc(it), false) => {
-            let process = it.peer_cred()?.pid().unwrap_or(0);
-            format!("{process} {:?}", it.local_addr()?)
+        (Stream::Ipc(ipc), Role::Bind) => {
+            let process = ipc.peer_cred()?.pid().unwrap_or(0);
+            format!("{process} {:?}", ipc.local_addr()?)
         }
     })
 }

@@ -12,6 +12,7 @@ use super::connection::configure;
 use super::loops::fingerprint;
 use super::{NO_SERVER, admits, name_of, report};
 use crate::driver::{Driver, EndpointState};
+use crate::settings::Role;
 use crate::zmtp::stream::{Peer, Stream, has_ended};
 
 /// The interval at which a ZeroMQ socket reconnects by default.
@@ -27,14 +28,16 @@ pub(super) async fn for_server(
 ) -> Option<TunnelId> {
     configure(stream);
     let name = name_of(tunnel);
-    let client = fingerprint(driver, name, stream, false).unwrap_or_default();
+    let client = fingerprint(driver, name, stream, Role::Bind).unwrap_or_default();
     loop {
         let error = match driver.tunnel(|it| it.open(name, client.clone())) {
             Some(id) if is_answered(driver, tunnel, id).await => return Some(id),
             Some(id) => driver.tunnel(|it| it.remove(id)),
             None => Some(NO_SERVER.into()),
         };
-        error.inspect(|it| report(driver, tunnel, it));
+        if let Some(error) = error {
+            report(driver, tunnel, &error);
+        }
         sleep(RETRY_AFTER).await;
         let is_gone = has_ended(stream.ready(Interest::READABLE));
         if is_gone || tunnel.is_removed.get() || !admits(driver, tunnel, peer) {

@@ -40,7 +40,7 @@ pub(super) enum AskError {
 pub(super) async fn ask(
     stream: &mut dyn Io,
     request: &str,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Answer, AskError> {
     let answer = async {
         stream.write_all(request.as_bytes()).await?;
@@ -62,7 +62,7 @@ pub(super) async fn ask(
 
         Err(AskError::TooLarge)
     };
-    let answer = tokio::time::timeout(patience, answer).await;
+    let answer = tokio::time::timeout(time_limit, answer).await;
     answer.unwrap_or(Err(AskError::Timeout))
 }
 
@@ -99,8 +99,8 @@ impl Answer {
     pub(super) fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
         self.fields
             .iter()
-            .filter(move |it| it.0 == name)
-            .map(|it| it.1.as_str())
+            .filter(move |(field, _)| field == name)
+            .map(|(_, value)| value.as_str())
     }
 }
 

@@ -108,8 +108,11 @@ impl Turns {
         }
 
         let result = login.await;
-        *refusal = result.clone().err();
-        refusal.take_if(|it| it.cause != Cause::WrongLogin);
+        if let Err(failure) = &result
+            && failure.cause == Cause::WrongLogin
+        {
+            *refusal = Some(failure.clone());
+        }
         result
     }
 }

@@ -14,7 +14,7 @@ use zmesh_handshake::dial::Target;
 
 use super::failure::Failure;
 use super::route::Routes;
-use crate::clients::{Shaken, UPLINK};
+use crate::clients::{Established, UPLINK};
 use crate::keys::KeyPair;
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::greeting::{GreetingError, property_of};
@@ -56,8 +56,8 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    pub(super) fn into_shaken(self) -> Shaken {
-        Shaken {
+    pub(super) fn into_established(self) -> Established {
+        Established {
             stream: self.stream,
             peer: Peer::Tcp(self.peer),
             endpoint: None,
@@ -65,7 +65,7 @@ impl Opened {
             remote: self.remote,
             kind: ClientKind::Uplink,
             is_lossy: false,
-            told: None,
+            description: None,
             web: None,
             successor: None,
         }
@@ -109,20 +109,20 @@ async fn shake_hands(
         let note = |bytes: &[u8]| _ = has_answered.fetch_or(!bytes.is_empty(), Relaxed);
         let io = stream.as_io().map_err(|error| error.to_string())?;
         let mut stream = InspectReader::new(io, note);
-        let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
-        let mut shaken = std::pin::pin!(shaken);
+        let connecting = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
+        let mut connecting = std::pin::pin!(connecting);
         let began = Instant::now();
-        let mut result = timeout(limit, &mut shaken).await;
+        let mut result = timeout(limit, &mut connecting).await;
         if result.is_err() && has_answered.load(Relaxed) {
             // The handshake needs up to two more round trips.
-            result = timeout(limit.saturating_mul(2), shaken).await;
+            result = timeout(limit.saturating_mul(2), connecting).await;
         }
 
         match result {
             Ok(Err(HandshakeError::Closed(_))) if began.elapsed() >= HUB_GIVES_UP => {
                 return Err(format!("{TOO_SLOW}, or else check the keys and any proxy"));
             }
-            Ok(Ok(shaken)) => shaken,
+            Ok(Ok(connected)) => connected,
             Ok(Err(error)) if is_websocket => return Err(explain(error, is_encrypted)),
             Ok(Err(error)) => {
                 let wrong = timeout(CONNECT_TIMEOUT, wrong_port(target, routes))
@@ -158,7 +158,8 @@ async fn wrong_port(target: Target, routes: &Routes) -> Option<&'static str> {
         b'H' => {
             let mut rest = *b"TTP/1.0 200";
             stream.read_exact(&mut rest).await.ok()?;
-            (!rest.ends_with(b"200") && !rest.ends_with(b"503")).then_some(OTHER_PROGRAM)
+            let is_node = rest.ends_with(b"200") || rest.ends_with(b"503");
+            if is_node { None } else { Some(OTHER_PROGRAM) }
         }
         _ => Some(OTHER_PROGRAM),
     }

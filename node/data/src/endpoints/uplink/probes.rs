@@ -15,7 +15,7 @@ use zmesh_handshake::dial::{Outcome, Round, Start, Target};
 use super::failure::{Cause, Failure};
 use super::open::open;
 use super::route::{Routes, first_hops};
-use super::{holds, summarize};
+use super::{is_elected, summarize};
 use crate::driver::{DrainPhase, Driver};
 
 /// The time between two probes, in ping intervals: an hour by default. With a proxy and TLS, a
@@ -102,12 +102,14 @@ impl Probes {
 
     /// The address whose turn is next, and when.
     fn next(&self) -> Option<(usize, Instant)> {
+        if self.is_login_refused {
+            return None;
+        }
         self.routes
             .iter()
-            .map(|it| it.due)
+            .map(|route| route.due)
             .enumerate()
-            .min_by_key(|it| it.1)
-            .filter(|_| !self.is_login_refused)
+            .min_by_key(|(_, due)| *due)
     }
 
     fn note(&mut self, index: usize, result: Result<(), Failure>, ping: Duration, now: Instant) {
@@ -148,11 +150,15 @@ pub(super) async fn keep_probing(driver: Rc<Driver>, probes: Rc<RefCell<Probes>>
     let restart = || (probes.borrow_mut()).restart(settings.addresses.len(), Instant::now());
     restart();
     while driver.drain_phase() == DrainPhase::Running {
-        let is_online = holds(&driver) && driver.read(Core::is_last_uplink_up);
-        let next = probes.borrow().next().filter(|_| is_online);
+        let is_online = is_elected(&driver) && driver.read(Core::is_last_uplink_up);
+        let next = if is_online {
+            probes.borrow().next()
+        } else {
+            None
+        };
         let now = Instant::now();
-        let Some((index, _)) = next.filter(|it| it.1 <= now) else {
-            let until = next.map_or(now + OFFLINE_PAUSE, |it| it.1);
+        let Some((index, _)) = next.filter(|(_, due)| *due <= now) else {
+            let until = next.map_or(now + OFFLINE_PAUSE, |(_, due)| due);
             if timeout_at(until, reloaded.notified()).await.is_ok() {
                 restart();
             }

@@ -18,7 +18,7 @@ pub(super) async fn connect(
     proxy: &ProxyUrl,
     password: Option<&Password>,
     hub: &str,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<(), Failure> {
     let mut request = format!("CONNECT {hub} HTTP/1.1\r\nHost: {hub}\r\n{USER_AGENT}\r\n");
     if let Some((user, password)) = proxy.user.as_deref().zip(password) {
@@ -26,7 +26,7 @@ pub(super) async fn connect(
         request += &format!("Proxy-Authorization: Basic {login}\r\n");
     }
 
-    let Failure { cause, text } = match ask(stream, &(request + "\r\n"), patience).await {
+    let Failure { cause, text } = match ask(stream, &(request + "\r\n"), time_limit).await {
         Ok(answer) if answer.status.is_success() => return Ok(()),
         Ok(answer) => explain(&answer, proxy.user.is_some()),
         Err(error @ AskError::Timeout) => {

@@ -26,17 +26,17 @@ const PASS_HEADERS: &str = "check the URL's path, and let the ingress and any pr
 const INSPECTING_PROXY: &str =
     "If the proxy inspects TLS, it can be the cause: check its log, and let it pass WebSockets";
 
-/// Performs the TLS handshake and the WebSocket upgrade. `patience` is the timeout of each of the
+/// Performs the TLS handshake and the WebSocket upgrade. `time_limit` is the timeout of each of the
 /// two steps.
 pub(super) async fn connect(
     stream: TcpStream,
     url: &HubUrl,
     trust: &Trust,
     settings: &Uplink,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Bridge, Failure> {
     let secured = trust.connector().connect(url.server.name.clone(), stream);
-    let secured = timeout(patience, secured).await;
+    let secured = timeout(time_limit, secured).await;
     let secured = secured.unwrap_or_else(|late| Err(late.into()));
     let mut stream = secured.map_err(|error| explain_tls(&error, settings.ca.is_some()))?;
 
@@ -48,7 +48,7 @@ pub(super) async fn connect(
          Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
          Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Protocol: {SUBPROTOCOL}\r\n\r\n"
     );
-    let answer = ask(&mut stream, &request, patience).await;
+    let answer = ask(&mut stream, &request, time_limit).await;
     let answer = answer.map_err(|error| {
         format!("the ingress {error}: check its log, and its route to the hub's client port")
     })?;

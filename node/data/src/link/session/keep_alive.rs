@@ -29,7 +29,10 @@ impl Link<'_> {
             self.driver.handle(Input::LinkAlive(peer));
         }
 
-        let Some(rest) = self.rest.as_mut().filter(|_| self.pipe.has_room()) else {
+        if !self.pipe.has_room() {
+            return Ok(());
+        }
+        let Some(rest) = &mut self.rest else {
             return Ok(());
         };
         // Keep pinging a lossy link. Pings measure the losses, and show gossip that the peer is
@@ -40,7 +43,8 @@ impl Link<'_> {
         match self.driver.rest(|it| rest.handle_tick(it)) {
             Beat::Ping(bytes) => self.ping(bytes),
             Beat::Skip => {
-                if self.pings.forget() && side == Side::Dialed {
+                let was_pinging = self.pings.forget();
+                if was_pinging && side == Side::Dialed {
                     let name = |it: &Dialing| Some(it.target(peer)?.name.clone());
                     tracing::debug!(peer = self.driver.read_dialing(name), "link rests");
                 }
@@ -70,7 +74,7 @@ impl Link<'_> {
             Vec::is_empty,
             Vec::push,
         );
-        if !taken.is_any {
+        if !taken.has_messages {
             return taken;
         }
 
@@ -82,7 +86,9 @@ impl Link<'_> {
             let pack = |packer: &mut Packer| message.drain(..).for_each(|it| packer.add(it));
             compressor.fill(self.driver, &mut self.pipe, pack);
         }
-        message.into_iter().for_each(|it| self.pipe.queue(it));
+        for slice in message {
+            self.pipe.queue(slice);
+        }
         taken
     }
 

@@ -68,7 +68,10 @@ fn tcp(text: &str) -> Option<EndpointAddress> {
             let is_name = |it: char| it.is_ascii_alphanumeric() || "-._".contains(it);
             let is_host =
                 host == "*" || (1..=253).contains(&host.len()) && host.chars().all(is_name);
-            is_host.then(|| host.to_ascii_lowercase())?
+            if !is_host {
+                return None;
+            }
+            host.to_ascii_lowercase()
         }
     };
     Some(EndpointAddress::Tcp { host, port })

@@ -168,7 +168,10 @@ impl Endpoint {
         let name = self.client.as_ref()?;
         let rules = &config.security.rules;
         let is_known = rules.iter().any(|rule| rule.name == *name);
-        (!is_known).then(|| format!("no [[client]] rule has the name {name:?}: add one"))
+        if is_known {
+            return None;
+        }
+        Some(format!("no [[client]] rule has the name {name:?}: add one"))
     }
 
     fn conflict_with(&self, other: &Self) -> Option<String> {

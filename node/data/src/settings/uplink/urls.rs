@@ -57,7 +57,10 @@ impl FromStr for HubUrl {
             return Err("a URL takes no braces: write out the URL of each hub node");
         }
         let is_wss = text.starts_with("wss://") && text.is_ascii() && text.len() <= MAX_URL_BYTES;
-        let uri = text.parse::<Uri>().ok().filter(|_| is_wss).ok_or(FORM)?;
+        if !is_wss {
+            return Err(FORM);
+        }
+        let uri = text.parse::<Uri>().map_err(|_| FORM)?;
         Ok(Self {
             server: Server::of(&uri, Some(WSS_PORT)).ok_or(FORM)?,
             path: uri.path().into(),
@@ -71,10 +74,10 @@ impl FromStr for ProxyUrl {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const FORM: &str = "must be http://HOST:PORT or http://USER@HOST:PORT";
         let is_line = text.len() <= MAX_URL_BYTES && !text.contains(char::is_control);
-        let rest = text
-            .strip_prefix("http://")
-            .filter(|_| is_line)
-            .ok_or(FORM)?;
+        if !is_line {
+            return Err(FORM);
+        }
+        let rest = text.strip_prefix("http://").ok_or(FORM)?;
         let (user, address) = rest.rsplit_once('@').unwrap_or(("", rest));
         let user = Vec::from_iter(percent_decode_str(user));
         if user.contains(&b':') {

@@ -9,7 +9,7 @@ use zmesh_core::memory::Usage;
 #[derive(Clone, Debug)]
 pub(crate) struct SealedBudget {
     used: Arc<AtomicUsize>,
-    most: usize,
+    limit: usize,
 }
 
 /// Counts against the budget until it is dropped.
@@ -20,20 +20,20 @@ pub(super) struct Charge {
 }
 
 impl SealedBudget {
-    pub(crate) fn new(most: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self {
             used: Arc::default(),
-            most,
+            limit,
         }
     }
 
     pub(crate) fn usage(&self) -> Usage {
-        Usage::new("encrypted", self.used.load(Relaxed), self.most)
+        Usage::new("encrypted", self.used.load(Relaxed), self.limit)
     }
 
     /// Returns `None` if there is no room. A single frame may be larger than the budget.
     pub(super) fn charge(&self, bytes: usize) -> Option<Charge> {
-        let add = |used| (used == 0 || used + bytes <= self.most).then_some(used + bytes);
+        let add = |used| (used == 0 || used + bytes <= self.limit).then_some(used + bytes);
         self.used.try_update(Relaxed, Relaxed, add).ok()?;
         Some(Charge {
             used: Arc::clone(&self.used),

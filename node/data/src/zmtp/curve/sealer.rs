@@ -65,7 +65,7 @@ impl Sealer {
         std::mem::take(&mut self.outgoing_plain)
     }
 
-    /// Encrypts enough frames for one write. `waiting_bytes` is the size of all that wait.
+    /// Encrypts enough frames for one write. `waiting_bytes` is the size of all waiting frames.
     pub(super) fn seal(&mut self, waiting_bytes: usize) {
         let plain = &mut self.plain;
         let first = plain
@@ -145,12 +145,10 @@ impl Sealer {
 
     /// Gives up this connection's part of the budget, because its peer is not reading.
     pub(super) fn trim(&mut self) {
-        if self
-            .large
-            .as_mut()
-            .and_then(|it| it.charge.take())
-            .is_some()
+        if let Some(large) = &mut self.large
+            && large.charge.is_some()
         {
+            large.charge = None;
             self.keep_one_write();
         }
     }

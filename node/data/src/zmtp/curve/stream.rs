@@ -30,7 +30,7 @@ pub(crate) struct Encrypted {
     /// A batch of at least this many bytes is handled by another thread.
     offloads_from: usize,
     /// Maximum length of a received frame, in bytes.
-    most: usize,
+    max_frame_bytes: usize,
     /// The length of the opener's first frame when the opener was last lent to another thread.
     lent_bytes: usize,
     /// Whether the last read emptied the socket.
@@ -39,13 +39,13 @@ pub(crate) struct Encrypted {
 
 impl Encrypted {
     /// Creates buffers that encrypt and decrypt on the calling thread.
-    pub(crate) fn new(cipher: Cipher, most: usize) -> Self {
+    pub(crate) fn new(cipher: Cipher, max_frame_bytes: usize) -> Self {
         let (sealing, opening) = cipher.split();
         Self {
             opener: Lendable::new(Opener::new(opening)),
             sealer: Lendable::new(Sealer::new(sealing)),
             offloads_from: usize::MAX,
-            most,
+            max_frame_bytes,
             lent_bytes: 0,
             drained: true,
         }
@@ -53,10 +53,10 @@ impl Encrypted {
 
     /// Creates buffers that leave large batches to other threads. The caller must wait for those
     /// batches with [`Encrypted::poll_offloaded`].
-    pub(crate) fn offloading(cipher: Cipher, most: usize) -> Self {
+    pub(crate) fn offloading(cipher: Cipher, max_frame_bytes: usize) -> Self {
         Self {
             offloads_from: WORTHWHILE_BYTES,
-            ..Self::new(cipher, most)
+            ..Self::new(cipher, max_frame_bytes)
         }
     }
 
@@ -75,8 +75,8 @@ impl Encrypted {
     }
 
     /// Sets the maximum length of the next frames.
-    pub(crate) fn set_limit(&mut self, most: usize) {
-        self.most = most;
+    pub(crate) fn set_limit(&mut self, max_frame_bytes: usize) {
+        self.max_frame_bytes = max_frame_bytes;
     }
 
     /// Appends decrypted frames to `buffer`, within its capacity. Calls `read` if no decrypted
@@ -90,10 +90,16 @@ impl Encrypted {
         self.drained = false;
         let opener = self.opener.get().ok_or(io::ErrorKind::WouldBlock)?;
         opener.take(buffer);
-        let is_over = !opener.has_open() && self.receive(read);
+        let mut has_ended = false;
+        if !opener.has_open() {
+            has_ended = self.receive(read);
+        }
+
         let mut opener = self.opener.get();
-        opener.iter_mut().for_each(|it| it.take(buffer));
-        if buffer.len() > before || is_over {
+        if let Some(opener) = &mut opener {
+            opener.take(buffer);
+        }
+        if buffer.len() > before || has_ended {
             return Ok(buffer.len() - before);
         }
         let failed = opener.and_then(|it| it.failed.take());
@@ -102,9 +108,9 @@ impl Encrypted {
 
     /// Reads once, and begins to decrypt. Returns whether the stream has ended.
     fn receive(&mut self, read: impl FnOnce(&mut BytesMut) -> io::Result<usize>) -> bool {
-        let most = self.most;
+        let max_frame_bytes = self.max_frame_bytes;
         let opener = self.opener.get().expect("it is here");
-        let need = opener.need(0, most).unwrap_or_default();
+        let need = opener.need(0, max_frame_bytes).unwrap_or_default();
         let incoming = &mut opener.incoming;
         let missing = need.saturating_sub(incoming.len());
         let ahead = GROWTH_BYTES.max(incoming.len());
@@ -118,12 +124,20 @@ impl Encrypted {
             Err(error) => opener.failed = Some(error),
         }
 
-        let need = opener.need(0, most).ok();
+        let need = opener.need(0, max_frame_bytes).ok();
         let arrived = opener.incoming.len();
-        if need.is_none_or(|need| (1..=arrived).contains(&need)) {
+        let can_decrypt = match need {
+            // The header is incomplete.
+            Some(0) => false,
+            Some(need) => need <= arrived,
+            // The header is invalid, and `open_all` reports that.
+            None => true,
+        };
+        if can_decrypt {
             self.lent_bytes = need.unwrap_or_default();
             let offloads = arrived >= self.offloads_from;
-            self.opener.run(offloads, move |it| it.open_all(most));
+            self.opener
+                .run(offloads, move |it| it.open_all(max_frame_bytes));
         }
         false
     }
@@ -137,7 +151,7 @@ impl Encrypted {
             };
         };
         let need = match opener.open.len() {
-            0 => opener.need(0, self.most).unwrap_or_default(),
+            0 => opener.need(0, self.max_frame_bytes).unwrap_or_default(),
             _ => 0,
         };
         let waiting = opener.open.len() + opener.incoming.len();
@@ -165,9 +179,14 @@ impl Encrypted {
 
     /// The directions that wait for another thread instead of the socket.
     pub(crate) fn offloaded(&self) -> Ready {
-        let ready = |is_lent, ready| if is_lent { ready } else { Ready::EMPTY };
-        ready(self.opener.peek().is_none(), Ready::READABLE)
-            | ready(self.sealer.peek().is_none(), Ready::WRITABLE)
+        let mut directions = Ready::EMPTY;
+        if self.opener.peek().is_none() {
+            directions |= Ready::READABLE;
+        }
+        if self.sealer.peek().is_none() {
+            directions |= Ready::WRITABLE;
+        }
+        directions
     }
 
     /// Ready when an offloaded direction can continue. Reading counts only if `read` is set.
@@ -191,10 +210,10 @@ impl Encrypted {
                 self.sealer.run(offloads, Sealer::seal_rest);
             }
             Some(sealer) => {
-                let waits = out.iter().map(Bytes::len).sum();
+                let waiting_bytes = out.iter().map(Bytes::len).sum();
                 std::mem::swap(&mut sealer.plain, out);
-                let offloads = waits >= self.offloads_from;
-                self.sealer.run(offloads, move |it| it.seal(waits));
+                let offloads = waiting_bytes >= self.offloads_from;
+                self.sealer.run(offloads, move |it| it.seal(waiting_bytes));
             }
             None => {}
         }

@@ -150,14 +150,16 @@ impl Ledger {
     /// Their items leave the ledger at once, or more connections would be closed than needed.
     fn shrink_to(&mut self, bytes: usize, before: u64) -> bool {
         while self.bytes > bytes {
-            let Some((account, items)) = self
+            let most_stalled = self
                 .accounts
                 .values()
-                .map(|(it, _)| (it.progress.load(Relaxed), it.id))
-                .min()
-                .filter(|(at, _)| *at < before)
-                .and_then(|it| self.accounts.remove(&it.1))
-            else {
+                .map(|(account, _)| (account.progress.load(Relaxed), account.id))
+                .min();
+            let id = match most_stalled {
+                Some((progress_at, id)) if progress_at < before => id,
+                _ => return false,
+            };
+            let Some((account, items)) = self.accounts.remove(&id) else {
                 return false;
             };
             (account.close)();
@@ -203,13 +205,16 @@ impl std::fmt::Debug for Account {
 
 /// Wraps bytes so that they keep `held` alive until they are dropped.
 pub fn holding(bytes: Bytes, held: impl Send + 'static) -> Bytes {
-    struct Holding<T>(T, Bytes);
+    struct Holding<T> {
+        _held: T,
+        bytes: Bytes,
+    }
     impl<T> AsRef<[u8]> for Holding<T> {
         fn as_ref(&self) -> &[u8] {
-            &self.1
+            &self.bytes
         }
     }
-    Bytes::from_owner(Holding(held, bytes))
+    Bytes::from_owner(Holding { _held: held, bytes })
 }
 
 #[cfg(test)]

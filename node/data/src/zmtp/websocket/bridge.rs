@@ -301,8 +301,8 @@ mod tests {
             let mut bridge = Bridge::spawn(Box::new(socket.unwrap()), own);
             let peer = tokio::task::spawn_blocking(move || {
                 let socket = listener.accept().unwrap().0;
-                let patience = Some(Duration::from_secs(60));
-                socket.set_read_timeout(patience).unwrap();
+                let read_timeout = Some(Duration::from_secs(60));
+                socket.set_read_timeout(read_timeout).unwrap();
                 let mut peer = WebSocket::from_raw_socket(socket, other, None);
                 peer.send(Message::Ping("there?".into())).unwrap();
                 assert_eq!(peer.read().unwrap(), Message::Pong("there?".into()));
