@@ -136,5 +136,8 @@ pub(super) const OVERFLOW: Setting = Setting {
             .choice(&OVERFLOWS)
             .map(|it| s.node.uplink.refuses_overflow = it)
     },
-    show: |s| text(OVERFLOWS[usize::from(s.node.uplink.refuses_overflow)].0),
+    show: |s| {
+        let refuses = s.node.uplink.refuses_overflow;
+        text(if refuses { "refuse" } else { "pass" })
+    },
 };
