@@ -136,7 +136,7 @@ impl Subscription {
         if self.kind != Kind::Member {
             let cancelled = self.prefixes.iter().chain([&*end]);
             drain_messages.extend(cancelled.map(|it| unsubscribe_message(it)));
-            drain_messages.extend([READY, end].map(|it| subscribe_message(it)));
+            drain_messages.extend([READY, end].map(subscribe_message));
         }
         self.terms.drain(&drain_messages);
     }

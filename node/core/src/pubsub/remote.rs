@@ -205,7 +205,8 @@ impl Remote {
     /// `version` of this node's subscriptions, and this node has acked them all.
     pub(crate) fn is_flushed(&self, sessions: &Sessions, version: u64) -> bool {
         let peer = sessions.by_instance(self.instance());
-        self.traffic.flush.is_confirmed(version) && peer.is_none_or(|it| it.pending_ack_urgency().is_none())
+        self.traffic.flush.is_confirmed(version)
+            && peer.is_none_or(|it| it.pending_ack_urgency().is_none())
     }
 
     /// The reason under which messages for this peer are counted as dropped once its session has

@@ -105,7 +105,7 @@ impl Budget {
     }
 
     pub(in crate::queues) fn is_at_hard_limit(&self, limits: &Limits) -> bool {
-        self.fullness(limits) == Fullness::AtHardLimit
+        self.fullness(limits) == Fullness::Overfull
     }
 
     /// Notes whether the node stays at its hard limit. Call it once a second.
@@ -158,7 +158,7 @@ impl Budget {
 
     pub(super) fn has_used_share(&self, client: ClientId, limits: &Limits) -> bool {
         self.share(client, limits)
-            .is_some_and(|it| it.fullness() == Fullness::AtHardLimit)
+            .is_some_and(|it| it.fullness() == Fullness::Overfull)
     }
 
     /// Whether `client` may push another task to a queue. `used` counts this client's uncommitted
@@ -173,7 +173,7 @@ impl Budget {
     ) -> bool {
         let fits = |usage: Usage| {
             let is_small = queue_bytes < usage.limit / QUEUE_SHARES;
-            (is_small && usage.fullness() < Fullness::AtHardLimit) || used.fits(usage)
+            (is_small && usage.fullness() < Fullness::Overfull) || used.fits(usage)
         };
         !used.is_full(limits)
             && fits(self.usage(limits))
@@ -322,7 +322,7 @@ impl Budget {
             let was_full = used.is_full(&context.limits);
             used.remove(bytes);
             let has_room = was_full && !used.is_full(&context.limits);
-            if has_room || (fullness >= Fullness::AtLimit && used.is_empty()) {
+            if has_room || (fullness >= Fullness::Full && used.is_empty()) {
                 context.outputs.push_back(Output::Client(client));
             }
         }
@@ -363,13 +363,13 @@ impl Used {
     /// of a memory budget that it shares with other connections.
     fn fits(&self, usage: Usage) -> bool {
         match usage.fullness() {
-            Fullness::BelowLimit => true,
+            Fullness::HasRoom => true,
             // The shared budget is used up. Accept a task only from a client that has no
             // uncommitted task, so that every client still makes progress.
-            Fullness::AtLimit => self.is_empty(),
+            Fullness::Full => self.is_empty(),
             // At twice the budget, accept no task at all. If each client could still push one task,
             // an endless series of new connections would use unlimited memory.
-            Fullness::AtHardLimit => false,
+            Fullness::Overfull => false,
         }
     }
 

@@ -42,19 +42,19 @@ pub(super) struct Usage {
 /// How far the uncommitted tasks have used up a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fullness {
-    BelowLimit,
+    HasRoom,
     /// The tasks have reached the limit, but not twice the limit.
-    AtLimit,
+    Full,
     /// The tasks have reached twice the limit.
-    AtHardLimit,
+    Overfull,
 }
 
 impl Usage {
     pub(super) fn fullness(self) -> Fullness {
         match self.bytes / self.limit {
-            0 => Fullness::BelowLimit,
-            1 => Fullness::AtLimit,
-            _ => Fullness::AtHardLimit,
+            0 => Fullness::HasRoom,
+            1 => Fullness::Full,
+            _ => Fullness::Overfull,
         }
     }
 }

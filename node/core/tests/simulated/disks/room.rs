@@ -182,6 +182,31 @@ fn the_debug_log_tells_why_a_hand_off_stalls_and_when_it_ends() {
 }
 
 #[test]
+fn the_debug_log_lists_the_waits_of_a_drain_before_those_of_values_and_queues() {
+    let (mut stored, [owner, next, third]) = Stored::with_backlog();
+    for name in (0..30).map(|it| format!("v{it}")) {
+        stored.send(1, &["$zmesh.publish", &name, &name, "x"]);
+    }
+    stored.fill_disk(third);
+    stored.stalled = Some(next);
+    stored.mesh.input(owner, Input::Leaving);
+    stored.mesh.leaving.insert(owner);
+    stored.mesh.update_views();
+    stored.pass(30);
+
+    stored.explain();
+    stored.pass(5);
+    let log = stored.decisions(owner);
+    let positions = [
+        "drain: waits for its queues to move",
+        "values: has copies left that belong at other nodes",
+        "queue \"jobs\": the hand-off",
+    ]
+    .map(|line| log.find(line).unwrap_or_else(|| panic!("{line}\n{log}")));
+    assert!(positions.is_sorted(), "{log}");
+}
+
+#[test]
 fn single_messages_add_nothing_to_the_debug_log() {
     let mut stored = Stored::new(3);
     stored.send(1, &["$zmesh.publish", "first", "v", "x"]);
