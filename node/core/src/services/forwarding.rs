@@ -167,7 +167,8 @@ impl Services {
     }
 
     /// At an edge that cannot ask its hub: lets a get of `prefix` return only the topic of exactly
-    /// that name, and fail if there is none. This holds until [`Services::lift_get_restrictions`] is called.
+    /// that name, and fail if there is none. This holds until the next call of
+    /// [`Services::lift_get_restrictions`].
     pub(crate) fn restrict_get(&mut self, prefix: Bytes) {
         self.gets.doubted.insert(prefix);
     }
