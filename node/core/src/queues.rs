@@ -191,6 +191,8 @@ impl Queues {
         self.dispatch_local();
     }
 
+    /// Runs the periodic checks of workers, inquiries, owned queues and pushes. Schedules another
+    /// tick only if something is left to check.
     fn tick(&mut self) {
         if self.context.now >= self.next_expiry {
             self.expire();
@@ -362,7 +364,7 @@ impl Queues {
     /// Whether this node has a copy of a queue that `peer` now owns, and has not yet begun to hand
     /// that copy off to the peer.
     pub(crate) fn delays_handoff(&self, peer: Instance) -> bool {
-        let mut merging = self.replicas.spares().merging();
+        let mut merging = self.replicas.spares().unmerged_amounts();
         self.owner.delays_handoff(&self.context, peer)
             || merging.any(|(queue, _)| self.context.owner_of(queue) == peer)
     }

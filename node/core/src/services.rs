@@ -273,6 +273,7 @@ impl Services {
         }
     }
 
+    /// Passes a message from node `from`, which may be this node, to the role that handles it.
     fn dispatch(&mut self, from: Instance, message: Message) {
         let context = &mut self.context;
         let asks = &mut self.asks;
@@ -409,10 +410,10 @@ impl Services {
         if let Some(state) = self.context.clients.remove(&client) {
             self.majordomo.forget(client, state.majordomo);
         }
-        self.asks.forget(client, now);
+        self.asks.handle_disconnect(client, now);
         self.gets.forget(client);
         self.reads.forget(client);
-        self.workers.lose(&mut self.context, client);
+        self.workers.handle_disconnect(&mut self.context, client);
         self.dispatch_local();
     }
 

@@ -317,7 +317,7 @@ impl Context {
             self.wake_link(to);
             self.outbox.push(to, message);
         } else {
-            self.stranded.keep(&message);
+            self.stranded.keep_if_failure(&message);
         }
     }
 
@@ -456,7 +456,7 @@ impl Context {
             self.park(queue, &copy.store, &copy.deduplication, tasks);
         }
         if let Some(journal) = &mut self.journal {
-            journal.note(queue, change, &copy.store, self.now);
+            journal.note_change(queue, change, &copy.store, self.now);
             if let Change::Gone(tasks) = change {
                 journal.note_gone(owner, queue, copy, tasks);
             }

@@ -80,6 +80,8 @@ impl QueueCopy {
         self.finished.len() * RANGE_BYTES
     }
 
+    /// Applies one change of the queue to this copy. Removing a task that the copy lacks is
+    /// harmless.
     pub(super) fn apply(&mut self, change: &Change, now: Time) {
         match change {
             Change::Merge(piece) => self.add(piece, Part::Pushed, now),
@@ -118,6 +120,8 @@ impl QueueCopy {
         }
     }
 
+    /// Adds a piece's tasks to `part` of the queue, as uncommitted tasks or dead letters. Also
+    /// merges the piece's finished ids, idempotency keys and notes.
     fn add(&mut self, piece: &Piece, part: Part, now: Time) {
         for ids in &piece.finished {
             self.finished.merge(ids, now);
@@ -139,7 +143,7 @@ impl QueueCopy {
         }
 
         for (id, note) in piece.notes.iter() {
-            self.store.note(*id, note, now);
+            self.store.apply_note(*id, note, now);
         }
         // Set the ages of the tasks that this piece has added. Use the age that the piece states.
         // If it states none for a delayed task, the age counts from the end of the delay.
@@ -174,7 +178,7 @@ impl QueueCopy {
             self.store
                 .add(&task.entry(id), state, task.entered, Part::Pushed);
             for note in store.export_notes(id, now) {
-                self.store.note(id, &note, now);
+                self.store.apply_note(id, &note, now);
             }
             if let Some(id) = ids.key_of(id).and_then(|key| ids.get(key, now)) {
                 self.deduplication.merge(&id, now);
@@ -188,7 +192,7 @@ impl QueueCopy {
     pub(super) fn note_reclaim(&mut self, task: ReportedTask, now: Time) {
         if self.store.notes().of(task.id).is_first_report(task.mark) {
             self.store
-                .note(task.id, &Note::Progress(Some(task.mark)), now);
+                .apply_note(task.id, &Note::Progress(Some(task.mark)), now);
         }
     }
 

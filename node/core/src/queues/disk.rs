@@ -36,7 +36,7 @@ impl Queues {
     /// How urgently the queues must write changes to the disk.
     pub(crate) fn unsynced(&self) -> WriteUrgency {
         let journal = self.context.journal.as_deref();
-        journal.map_or(WriteUrgency::Nothing, Journal::unsynced)
+        journal.map_or(WriteUrgency::Nothing, Journal::write_urgency)
     }
 
     /// For each queue that has forgotten finished ids since the last call, the age of the youngest

@@ -33,6 +33,7 @@ impl Queues {
         }
     }
 
+    /// Passes a message from node `from`, which may be this node, to the role that handles it.
     pub(super) fn dispatch(&mut self, from: Instance, message: Message) {
         let context = &mut self.context;
         let owner = &mut self.owner;
@@ -221,7 +222,7 @@ impl Queues {
     fn handle_committed(&mut self, queue: &Bytes, number: u64) {
         let context = &mut self.context;
         let pushes = &mut self.pushes;
-        pushes.identify(context, &mut self.inquiries, queue, number);
+        pushes.request_task_ids(context, &mut self.inquiries, queue, number);
         pushes.release(context, queue, number, Outcome::Committed);
     }
 
@@ -236,12 +237,13 @@ impl Queues {
         if let Some(journal) = &mut self.context.journal {
             parked.handle_finished(journal, queue, &ids, now);
         }
-        if self.context.witnessed.refresh(queue, &ids, now) {
+        if self.context.witnessed.update_pause(queue, &ids, now) {
             self.context.note_dropped(queue);
         }
         self.owner.handle_finished(&mut self.context, queue, ids);
     }
 
+    /// Passes a message about running tasks to the queue's owner or to this node's workers.
     fn dispatch_job(&mut self, from: Instance, job: Job) {
         let context = &mut self.context;
         let owner = &mut self.owner;

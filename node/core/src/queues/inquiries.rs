@@ -70,6 +70,8 @@ impl Inquiries {
         self.client_counts.contains_key(&client)
     }
 
+    /// Opens a client's inquiry and sends it to the queue's owner. Fails it at once if the queue is
+    /// at the hub, or if too many inquiries are open.
     pub(super) fn add(
         &mut self,
         context: &mut Context,
@@ -98,10 +100,12 @@ impl Inquiries {
             self.end(context, open, Err(InquiryError::Full));
         } else {
             context.start_ticking();
-            self.ask(context, open, Round::Owner);
+            self.start_round(context, open, Round::Owner);
         }
     }
 
+    /// Handles a node's answer to an inquiry: ends the inquiry, starts its next round, or keeps
+    /// waiting. Ignores answers that are not awaited.
     pub(super) fn handle_verdict(
         &mut self,
         context: &mut Context,
@@ -131,7 +135,7 @@ impl Inquiries {
         };
         if let Some(open) = self.open.remove(&ticket) {
             match next {
-                Some(round) => self.ask(context, open, round),
+                Some(round) => self.start_round(context, open, round),
                 None => self.end(context, open, Ok(verdict)),
             }
         }
@@ -173,12 +177,14 @@ impl Inquiries {
             if is_late(&open) {
                 self.end(context, open, Err(InquiryError::Late))
             } else {
-                self.ask(context, open, Round::Owner)
+                self.start_round(context, open, Round::Owner)
             }
         }
     }
 
-    fn ask(&mut self, context: &mut Context, mut open: OpenInquiry, round: Round) {
+    /// Sends an inquiry, under a new ticket, to the nodes that `round` asks: the queue's owner, or
+    /// all other nodes.
+    fn start_round(&mut self, context: &mut Context, mut open: OpenInquiry, round: Round) {
         let mesh = &context.mesh;
         let owner = context.owner_of(&open.queue);
 
@@ -197,7 +203,7 @@ impl Inquiries {
             }
         };
         if asked.is_empty() {
-            return self.ask(context, open, Round::OwnerAgain);
+            return self.start_round(context, open, Round::OwnerAgain);
         }
         let addition = match (round, open.inquiry) {
             (Round::Others, Inquiry::Cancel(task)) => Some(Addition::Find(task)),

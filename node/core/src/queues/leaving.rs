@@ -94,11 +94,11 @@ impl Queues {
     pub(crate) fn has_marked(&self) -> bool {
         let mesh = &self.context.mesh;
         let can_commit = !mesh.live().is_empty() || mesh.stops_on_disk();
-        can_commit && self.pushes.marked().next().is_some()
+        can_commit && self.pushes.awaited_by_drain().next().is_some()
     }
 
     /// The PUSH sockets whose uncommitted tasks hold up the drain of this node.
     pub fn stuck_pushers(&self) -> BTreeSet<ClientId> {
-        self.pushes.marked().flatten().collect()
+        self.pushes.awaited_by_drain().flatten().collect()
     }
 }

@@ -225,7 +225,8 @@ impl QueueOwner {
             owned.advance(context, &mut capacity);
             self.admission.note_left(queue, capacity);
             context.note_advanced(queue);
-            self.unconfirmed.release(context, queue, Some(owned));
+            self.unconfirmed
+                .answer_confirmed(context, queue, Some(owned));
         }
     }
 
@@ -278,7 +279,9 @@ impl QueueOwner {
         self.admission
             .count_usage(context, &self.queues, replica_bytes);
 
-        let victim = self.groups.victim(context, &self.queues, &self.admission);
+        let victim = self
+            .groups
+            .choose_victim(context, &self.queues, &self.admission);
         due.extend(victim.iter().chain(self.groups.in_review()).cloned());
         due.sort();
         due.dedup();
@@ -388,7 +391,7 @@ impl QueueOwner {
     /// Adds messages of a group's queue to another queue of that group, under new ids.
     fn copy_to_sibling(&mut self, context: &mut Context, from: &Bytes, to: &Bytes, ids: &[TaskId]) {
         let copy = self.queues.all()[from].copy();
-        let pieces = self.groups.renumber(context, copy, ids);
+        let pieces = self.groups.copy_with_new_ids(context, copy, ids);
         self.moves.note(from, to, &copy.store, ids, &pieces);
         for piece in pieces {
             self.merge(context, to, |context, owned| {

@@ -94,7 +94,7 @@ impl Pushes {
     /// Yields one item for each task that a drain still waits for: those pushed before
     /// [`Self::mark`] and not yet committed. The item is the task's client if that is a PUSH
     /// socket, or else `None`.
-    pub(super) fn marked(&self) -> impl Iterator<Item = Option<ClientId>> {
+    pub(super) fn awaited_by_drain(&self) -> impl Iterator<Item = Option<ClientId>> {
         self.queues
             .values()
             .flat_map(|it| it.up_to(self.marked))
@@ -189,7 +189,7 @@ impl Pushes {
         let mut queues = BTreeSet::new();
         let mut error = None;
         for span in spans {
-            match pushed::task(chunk, span) {
+            match pushed::parse_task(chunk, span) {
                 Ok((queue, body)) => {
                     self.add(context, Source::Pusher(client), queue.clone(), &body);
                     queues.insert(queue);
@@ -362,7 +362,7 @@ impl Pushes {
     /// Asks the owner for the ids of the committed tasks up to sequence number `number`, if their
     /// clients want the id with the ack. Only the owner knows the id, because a duplicate push gets
     /// the id of the earlier task. Call this before [`Pushes::release`] removes the tasks.
-    pub(super) fn identify(
+    pub(super) fn request_task_ids(
         &mut self,
         context: &mut Context,
         inquiries: &mut Inquiries,

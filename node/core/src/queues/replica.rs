@@ -166,7 +166,8 @@ impl Replicas {
     /// replica into its own queues.
     pub(super) fn has_orphans(&self, context: &Context) -> bool {
         let mut owners = self.queues.keys().map(|key| key.node);
-        owners.any(|owner| !context.mesh.is_live(owner)) || self.spares.merging().next().is_some()
+        owners.any(|owner| !context.mesh.is_live(owner))
+            || self.spares.unmerged_amounts().next().is_some()
     }
 
     /// Whether this node has no replicas left, so that no owner depends on it. An owner lets this
@@ -203,7 +204,7 @@ impl Replicas {
             .queues
             .iter()
             .filter(|(key, _)| !context.mesh.is_reachable(key.node));
-        let merging = self.spares.merging().map(|(_, amount)| amount);
+        let merging = self.spares.unmerged_amounts().map(|(_, amount)| amount);
         at_risk
             .map(|(_, it)| it.amount())
             .chain(merging)

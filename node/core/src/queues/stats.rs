@@ -299,7 +299,7 @@ impl Queues {
     pub fn stats(&self) -> Stats {
         let mut stats = self.owner.stats();
         stats.workers = self.workers.len();
-        let merging = self.replicas.spares().merging();
+        let merging = self.replicas.spares().unmerged_amounts();
         for queue in merging.map(|(queue, _)| queue).collect::<BTreeSet<_>>() {
             match self.owner.queue(&self.context, queue) {
                 None => {
@@ -327,7 +327,7 @@ impl Queues {
     pub fn moving(&self) -> Moving {
         let mut moving = self.owner.moving();
         moving.replicas = self.replicas.amount();
-        for (queue, left) in self.replicas.spares().merging() {
+        for (queue, left) in self.replicas.spares().unmerged_amounts() {
             if !self.context.owns(queue) {
                 moving.handing_off = moving.handing_off + left;
             } else if self.context.replica_of(queue).is_some() {
@@ -341,6 +341,8 @@ impl Queues {
         self.copies().map(QueueCopy::key_bytes).sum()
     }
 
+    /// The memory use and the limit of each of the queues' tables, such as finished ids and
+    /// replicas.
     pub(crate) fn tables(&self) -> Vec<Usage> {
         let context = &self.context;
         let limits = &self.context.limits;

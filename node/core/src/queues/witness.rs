@@ -18,7 +18,7 @@ impl Queues {
         let from = asker.node();
         let (_, stores) = copies_of(queue, &self.owner, &self.replicas, &context.parked);
         let has_tasks = stores.iter().any(|it| it.len() > 0);
-        let rows = context.witnessed.note(queue, &ids, context.now);
+        let rows = context.witnessed.record_command(queue, &ids, context.now);
         context.start_ticking();
 
         let change = Change::Merge(Piece::of_finished(rows));

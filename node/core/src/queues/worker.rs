@@ -143,7 +143,7 @@ impl Workers {
         let registration = worker.registration(key.clone(), is_closed);
         self.reports.send_one(context, key.owner, registration);
         for id in &tasks {
-            worker.end(*id);
+            worker.end_delivery(*id);
         }
         send_failed(context, key, tasks, Failure::new(FailureKind::Unseen, ""));
     }
@@ -169,7 +169,7 @@ impl Workers {
     /// tasks as done or failed, keeps that report for the queue's next owner.
     pub(super) fn note_lost(&mut self, context: &mut Context, to: Instance, message: &Message) {
         self.reports.requeue_done(context, to, message);
-        context.stranded.keep(message);
+        context.stranded.keep_if_failure(message);
     }
 
     /// Drops the unsent reports for nodes that have gone, or redirects them to the new owners.
@@ -292,7 +292,7 @@ impl Workers {
             self.reports.update_all(context, client, worker);
         }
         for id in written {
-            self.end(context, client, id, None);
+            self.end_task(context, client, id, None);
         }
     }
 
@@ -352,9 +352,9 @@ impl Workers {
             Outcome::Working => worker.note_working(context, client, task),
             Outcome::Failed(_) | Outcome::Deferred(..) if worker.has_expired(task) => {
                 let expired = Failure::new(FailureKind::Expired, "");
-                self.end(context, client, task.id, Some(expired))
+                self.end_task(context, client, task.id, Some(expired))
             }
-            _ => self.end(context, client, task.id, Failure::of(outcome)),
+            _ => self.end_task(context, client, task.id, Failure::of(outcome)),
         };
         if let Some(number) = number {
             self.note_progress(context, client, number);
@@ -364,7 +364,7 @@ impl Workers {
 
     /// Removes a done or failed task from a client, and tells the queue's owner. If the client had
     /// the task, returns the task's position in the order in which the client's tasks arrived.
-    fn end(
+    fn end_task(
         &mut self,
         context: &mut Context,
         client: ClientId,
@@ -376,7 +376,7 @@ impl Workers {
             let key = WorkerKey::new(context.owner_of(&queue), queue, client);
             self.send_marks(context, &key, Some(id));
         }
-        let (queue, number) = self.clients.get_mut(&client)?.end(id)?;
+        let (queue, number) = self.clients.get_mut(&client)?.end_delivery(id)?;
         let key = WorkerKey::new(context.cached_owner_of(&queue), queue, client);
         match failure {
             Some(failure) => send_failed(context, key, vec![id], failure),
@@ -436,7 +436,7 @@ impl Workers {
 
         worker.return_held(context, client, |_, _| true);
         self.unmatched.forget_reclaims(client);
-        let (queues, why) = worker.crash();
+        let (queues, why) = worker.lost_tasks();
         for (queue, mut tasks) in queues {
             if self.stage == Stage::Retiring {
                 // Report no task as failed: this node's drain closed the connection, not a crash.

@@ -156,8 +156,8 @@ impl Asks {
         // If the worker's node is not known to be alive, the request may be lost, so retry it or
         // ask which node has it. Do not fail it: that node may just be too new to be known here.
         if node.is_some_and(|it| it != context.me && !context.mesh.live().contains(&it)) {
-            self.retry(context, number);
-            self.search(context, [number]);
+            self.schedule_retry(context, number);
+            self.start_search(context, [number]);
         }
     }
 
@@ -193,7 +193,7 @@ impl Asks {
         if is_lost {
             self.count_failure(context, &service, number, sent);
         }
-        if (is_lost || attempt > 0) && self.retry(context, number) {
+        if (is_lost || attempt > 0) && self.schedule_retry(context, number) {
             return;
         }
 
@@ -218,7 +218,7 @@ impl Asks {
     ) {
         let threshold = context.rule(service).breaker;
         self.breakers
-            .failed(service, number, sent, threshold, context.now);
+            .count_failure(service, number, sent, threshold, context.now);
     }
 
     /// Ends a request with a reply or an error. Later outcomes of the request are ignored.
@@ -230,7 +230,7 @@ impl Asks {
         if code == Some(Code::NoWorker)
             && let Some(fallback) = ask.fallback.take()
         {
-            return self.ask(context, ask.client, *fallback);
+            return self.handle_request(context, ask.client, *fallback);
         }
 
         match code {

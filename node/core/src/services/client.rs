@@ -77,7 +77,7 @@ impl Client {
     /// Counts a new open request. If the client is a proxy, `address` names the requesting socket
     /// behind it. An empty address means the client itself. Returns how many open requests that
     /// requester now has.
-    pub(super) fn begin(&mut self, address: &Address, number: Option<RequestSeq>) -> usize {
+    pub(super) fn begin_request(&mut self, address: &Address, number: Option<RequestSeq>) -> usize {
         self.unanswered_since = None;
         let in_flight = if address.is_empty() {
             &mut self.in_flight
@@ -92,7 +92,7 @@ impl Client {
 
     /// Subtracts a finished request from its requester's count of open requests. `address` names a
     /// socket behind a proxy, or is empty for the client itself.
-    pub(super) fn end(&mut self, address: &Address) {
+    pub(super) fn end_request(&mut self, address: &Address) {
         if address.is_empty() {
             self.in_flight -= 1;
         } else if let Some(proxied) = self.proxied.get_mut(address) {

@@ -56,7 +56,7 @@ impl Services {
             None => Some(verb),
         };
         match permitted {
-            Some(Verb::Request(request)) => self.asks.ask(context, client, request),
+            Some(Verb::Request(request)) => self.asks.handle_request(context, client, request),
             Some(Verb::RequestAll(request)) => self.asks.ask_all(context, client, request),
             Some(Verb::Fail { id, reason }) => match RequestId::parse(&id) {
                 Some(id) => workers.fail(context, client, id, &reason),
@@ -131,7 +131,7 @@ impl Services {
         };
         let reply = match verb {
             Ok(Verb::Majordomo(format, command)) => {
-                let command = command.lost(lost);
+                let command = command.with_dropped_reply(lost);
                 self.majordomo
                     .handle(context, workers, client, format, command);
                 return self.dispatch_local();

@@ -221,6 +221,8 @@ impl Context {
         self.links.bytes(node) >= self.limits.bytes
     }
 
+    /// Handles a message for a peer whose link is full. A request fails as `busy`, small control
+    /// messages are still queued, and the rest is dropped.
     fn send_to_full(&mut self, to: Instance, message: Message) {
         match message {
             Message::Ask { id, .. }
@@ -284,7 +286,7 @@ impl Context {
             return;
         };
         let was_full = client.in_flight >= self.limits.client_in_flight;
-        client.end(address);
+        client.end_request(address);
         if was_full {
             self.outputs.push_back(Output::Client(id));
         }

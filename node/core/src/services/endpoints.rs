@@ -111,6 +111,7 @@ impl Services {
         }
     }
 
+    /// Handles a message from node `from` about requests that still wait for a reply.
     pub(super) fn dispatch_waiting(&mut self, from: Instance, waiting: Waiting) {
         let context = &mut self.context;
         let asks = &mut self.asks;

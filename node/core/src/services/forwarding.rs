@@ -113,6 +113,7 @@ impl Services {
         has_deadline.then_some(until)
     }
 
+    /// Handles the hub's reply or error for a request that this edge has forwarded.
     pub(crate) fn handle_hub_reply(
         &mut self,
         id: RequestId,

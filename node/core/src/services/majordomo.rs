@@ -45,7 +45,7 @@ pub(super) enum WorkerCommand {
 impl WorkerCommand {
     /// If this command is a reply, replaces its body by the error `text`. This is for a reply that
     /// the node has dropped, because it exceeded the limits for a message.
-    pub(super) fn lost(self, text: String) -> Self {
+    pub(super) fn with_dropped_reply(self, text: String) -> Self {
         match self {
             Self::Answer { id, last, .. } => Self::Answer {
                 id,
@@ -227,7 +227,7 @@ impl Majordomo {
             state.is_dismissed = true;
             self.forget(client, state.majordomo.take());
         }
-        workers.lose(context, client);
+        workers.handle_disconnect(context, client);
     }
 
     /// Removes the heartbeat timer of a Majordomo worker that has gone or was disconnected.

@@ -203,7 +203,7 @@ impl Pools {
         let allows_shortcuts = !passed_on && pool.queue.is_empty();
         match picked.filter(|_| allows_shortcuts) {
             Some(worker) if owner == context.me && !patience.is_endless() => {
-                pool.grant(context, &service, Instance(id.requester), worker);
+                pool.grant_shortcut(context, &service, Instance(id.requester), worker);
             }
             Some(_) => {}
             // Revoke the service's shortcuts, because requests wait here or this one was forwarded.
@@ -212,7 +212,7 @@ impl Pools {
         }
 
         match picked {
-            Some(worker) => self.give(context, worker, service, request),
+            Some(worker) => self.send_to_worker(context, worker, service, request),
             None => self.wait_for_worker(context, service, request),
         }
     }
@@ -267,7 +267,15 @@ impl Pools {
         pool.queue.push_back(request);
     }
 
-    fn give(&mut self, context: &mut Context, worker: WorkerId, service: Bytes, request: Queued) {
+    /// Sends a request to the picked worker's node, and tells the requester's node where it is.
+    /// Fails the request as `busy` if the link to the worker's node is full.
+    fn send_to_worker(
+        &mut self,
+        context: &mut Context,
+        worker: WorkerId,
+        service: Bytes,
+        request: Queued,
+    ) {
         let Queued {
             id,
             caller,
@@ -420,7 +428,7 @@ impl Pools {
             && let Some(request) = pool.queue.pop_front()
         {
             self.release(&request);
-            self.give(context, worker, service.clone(), request);
+            self.send_to_worker(context, worker, service.clone(), request);
         }
     }
 
@@ -449,6 +457,8 @@ impl Pools {
         self.next_tick = waits.then(|| context.now + OWNER_TICK);
     }
 
+    /// Removes the requests at the front of a service's queue that have expired, or cannot wait for
+    /// a worker any longer. Those with time left fail, or go to the service's new owner.
     fn expire_waiting(&mut self, context: &mut Context, service: &Bytes) {
         let now = context.now;
         let owner = context.owner_of(service);

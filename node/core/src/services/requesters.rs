@@ -47,7 +47,7 @@ impl Requesters for Context {
 
     fn begin_get(&mut self, client: ClientId, reply: &Reply) {
         if let Some(client) = self.clients.get_mut(&client) {
-            client.begin(&reply.address, None);
+            client.begin_request(&reply.address, None);
         }
     }
 

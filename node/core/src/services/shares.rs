@@ -47,6 +47,8 @@ impl Shares {
         fits
     }
 
+    /// Subtracts a finished request from its client's share. Forgets a client that has no requests
+    /// left.
     pub(super) fn remove(&mut self, client: &str, (service, bytes): Request<'_>) {
         let Some(share) = self.0.get_mut(client) else {
             return;

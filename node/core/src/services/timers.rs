@@ -137,12 +137,12 @@ pub(super) const MIN_SAMPLE_PERIOD: Time = Time::from_secs(15);
 /// sample.
 pub(super) const MAX_SAMPLE_PERIOD: Time = Time::from_secs(3600);
 
-/// A draining node expects a worker for a waiting request without a deadline if the request is
-/// younger than this, and its service has answered before, or a node has gone within this time.
+/// A draining node expects a worker for a waiting request without a deadline only while the request
+/// is younger than this. There must also be a reason to expect one: the service has answered
+/// before, a peer is draining, or a node has gone within this time.
 pub(super) const WORKER_EXPECTED_FOR: Time = Time::from_secs(120);
 
-/// A caller at an endpoint that disconnects at least this long after its request has waited for the
-/// reply, and has given up.
+/// A caller at an endpoint that disconnects after waiting this long counts as having given up.
 pub(super) const GIVEN_UP_AFTER: Time = Time::from_millis(500);
 
 /// Operators are no longer told that callers give up on a service, if none has for this long.

@@ -173,9 +173,9 @@ fn read(
     match header {
         Some(header) => {
             message.unpack(&header.packed);
-            majordomo(&message, &header, reply)
+            parse_majordomo(&message, &header, reply)
         }
-        None => plain(&message, reply, sender),
+        None => parse_native(&message, reply, sender),
     }
 }
 
@@ -197,7 +197,7 @@ fn is_for_req_sockets(first: &[u8]) -> bool {
 
 /// Parses a client's message in zmesh's own format, rather than Majordomo's: a request, a reply or
 /// a `$zmesh.…` command.
-fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Refusal> {
+fn parse_native(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Refusal> {
     let first = message.get(0).unwrap_or_default();
     let is_command = first.starts_with(b"$zmesh.");
     // A worker can mistake an error from the node for a request, and answer with `$zmesh.error` as
@@ -229,7 +229,7 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Refu
     match &first[..] {
         b"$zmesh.timeout" | b"$zmesh.withdraw" | b"$zmesh.expired" => parse_give_up(message, reply),
         b"$zmesh.storage" => StorageQuery::parse(message, reply).map(Verb::Storage),
-        _ => command(message, reply),
+        _ => parse_command(message, reply),
     }
 }
 
@@ -258,7 +258,8 @@ fn parse_give_up(message: &Parts<'_>, reply: Reply) -> Result<Verb, Refusal> {
     })
 }
 
-fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Refusal> {
+/// Parses a `$zmesh.…` command of a client.
+fn parse_command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Refusal> {
     match Command::parse(message) {
         Ok(Command::Request {
             name,
@@ -317,7 +318,11 @@ fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Refusal> {
 }
 
 /// Reads a message of a Majordomo client or worker.
-fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<Verb, Refusal> {
+fn parse_majordomo(
+    message: &Parts<'_>,
+    header: &Header,
+    mut reply: Reply,
+) -> Result<Verb, Refusal> {
     let version = header.version;
     let is_packed = !header.packed.is_empty();
     if header.side == Side::Worker {

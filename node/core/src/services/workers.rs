@@ -485,7 +485,7 @@ impl Workers {
     }
 
     /// Removes a worker that has disconnected. The requests that it had fail with `worker_lost`.
-    pub(super) fn lose(&mut self, context: &mut Context, client: ClientId) {
+    pub(super) fn handle_disconnect(&mut self, context: &mut Context, client: ClientId) {
         self.leaving.forget(client, None);
         let Some(worker) = self.workers.remove(&client) else {
             return;

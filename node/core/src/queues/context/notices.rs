@@ -104,6 +104,8 @@ impl Context {
         }
     }
 
+    /// Sends a queue's unsent notice to all live nodes, including this one. Does nothing while the
+    /// previous notice still awaits a witness.
     fn advance_notices(&mut self, queue: &Bytes) {
         let notices = &mut self.notices;
         if let Some(sent) = notices.sent.get(queue) {

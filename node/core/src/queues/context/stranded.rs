@@ -18,7 +18,7 @@ pub(in crate::queues) struct Stranded {
 
 impl Stranded {
     /// Keeps a message for a node that has gone, if it is part of a worker's report of a failure.
-    pub(in crate::queues) fn keep(&mut self, message: &Message) {
+    pub(in crate::queues) fn keep_if_failure(&mut self, message: &Message) {
         let queue = match message {
             Message::Failed {
                 queue, tasks, why, ..

@@ -97,7 +97,12 @@ impl Windows {
     }
 
     /// Takes room in a window for a piece that is being sent.
-    pub(in crate::queues) fn take(&mut self, route: Route, weight: usize, now: Time) -> Permit {
+    pub(in crate::queues) fn reserve_room(
+        &mut self,
+        route: Route,
+        weight: usize,
+        now: Time,
+    ) -> Permit {
         self.window(route).used += weight;
         Permit {
             route,

@@ -43,7 +43,7 @@ impl Witnessed {
     }
 
     /// Remembers a new command. Returns the ids that the disk must store for it.
-    pub(in crate::queues) fn note(
+    pub(in crate::queues) fn record_command(
         &mut self,
         queue: &Bytes,
         ids: &[FinishedIds],
@@ -68,7 +68,7 @@ impl Witnessed {
     }
 
     /// Takes the last pause or resume from the owner's `ids`. Returns whether it has ended a pause.
-    pub(in crate::queues) fn refresh(
+    pub(in crate::queues) fn update_pause(
         &mut self,
         queue: &Bytes,
         ids: &[FinishedIds],

@@ -28,7 +28,7 @@ impl Former {
 
     /// If a replica's `copy` has no tasks, gives it back the tasks that were last set aside at a
     /// reset of the replica. Returns whether any tasks were moved.
-    pub(in crate::queues) fn refill(&mut self, copy: &mut QueueCopy) -> bool {
+    pub(in crate::queues) fn restore_if_empty(&mut self, copy: &mut QueueCopy) -> bool {
         if copy.store.len() == 0
             && let Some(store) = self.0.pop()
         {

@@ -11,6 +11,9 @@ use crate::wire::queues::TaskId;
 /// How many entries one chunk of the index has at most.
 const CHUNK: usize = 256;
 
+/// A chunk frees its spare memory once its capacity is this many times its length.
+const SHRINK_RATIO: usize = 16;
+
 /// The mask for the bits of a task's number that each index entry stores. The higher bits are
 /// stored once for a whole chunk of entries, which saves memory in a backlog of small tasks.
 const LOW_BITS: u64 = (1 << 24) - 1;
@@ -86,6 +89,8 @@ impl<V: Copy> Index<V> {
         self.len += 1;
     }
 
+    /// Removes the entry of `id` and returns its value. Frees the memory of a chunk that has become
+    /// empty or sparse.
     pub(super) fn remove(&mut self, id: TaskId) -> Option<V> {
         let chunks = self.origins.get_mut(&id.origin)?;
         let (index, at) = find(chunks, id.number);
@@ -95,7 +100,7 @@ impl<V: Copy> Index<V> {
         if chunk.is_empty() {
             chunks.remove(index);
             chunks.shrink();
-        } else if chunk.len() * 16 <= chunk.capacity() {
+        } else if chunk.len() * SHRINK_RATIO <= chunk.capacity() {
             chunk.shrink_to_fit();
         }
         if chunks.is_empty() {

@@ -70,6 +70,8 @@ impl Notes {
         self.0.get(&id).copied().unwrap_or_default()
     }
 
+    /// Applies a note to a task's extra state. A task whose state is back at the default takes no
+    /// entry.
     pub(in crate::queues) fn add(&mut self, id: TaskId, note: &Note, now: Time) {
         let mut notes = self.of(id);
         match *note {

@@ -160,7 +160,7 @@ impl Reader {
     }
 
     /// The tasks that the reader has already read.
-    pub(in crate::queues) fn behind(&self, store: &Store) -> impl Iterator<Item = TaskId> {
+    pub(in crate::queues) fn read_tasks(&self, store: &Store) -> impl Iterator<Item = TaskId> {
         let merged = store
             .iter()
             .take_while(|(_, task)| task.order <= self.merged);
@@ -171,7 +171,7 @@ impl Reader {
     }
 
     /// The tasks that the reader has yet to read, in order.
-    pub(in crate::queues) fn ahead<'a>(
+    pub(in crate::queues) fn unread_tasks<'a>(
         &self,
         store: &'a Store,
     ) -> impl Iterator<Item = (TaskId, &'a Task)> + use<'a> {
@@ -225,7 +225,7 @@ impl Reader {
             piece.message_ids.extend(copy.message_id(key, now));
             weight += KEY_BYTES;
         }
-        let mut tasks = self.ahead(&copy.store).peekable();
+        let mut tasks = self.unread_tasks(&copy.store).peekable();
         while let Some((id, task)) = tasks.next_if(|_| weight < bytes) {
             if task.is_merged() {
                 self.merged = task.order;

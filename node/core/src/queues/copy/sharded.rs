@@ -33,6 +33,8 @@ impl<V> Sharded<V> {
         self.shards.get(self.shard_of(key))?.get(&key)
     }
 
+    /// Returns the value of `key`, and inserts `new()` if there is none. First splits a single
+    /// shard that has reached [`SPLIT_AT`] entries.
     pub(super) fn get_or_insert_with(&mut self, key: u128, new: impl FnOnce() -> V) -> &mut V {
         if self.shards.is_empty() {
             self.shards = vec![Shard::default()];

@@ -74,7 +74,7 @@ impl Store {
         let topics = self.topics.get_or_insert_default();
         let mut count = 0;
         for task in self.tasks.from(self.indexed.next()).take(max) {
-            topics.change(task, State::Uncommitted, task.state());
+            topics.update_state(task, State::Uncommitted, task.state());
             self.indexed = task.order;
             count += 1;
         }
@@ -250,7 +250,7 @@ impl Store {
     }
 
     /// Sets extra state of a task, such as a delay, if the store has the task.
-    pub(super) fn note(&mut self, id: TaskId, note: &Note, now: Time) {
+    pub(super) fn apply_note(&mut self, id: TaskId, note: &Note, now: Time) {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
@@ -356,7 +356,7 @@ impl Store {
         if let Some(topics) = &mut self.topics
             && task.order <= self.indexed
         {
-            topics.change(task, task.state(), state);
+            topics.update_state(task, task.state(), state);
         }
 
         let ready = match task.tried {
@@ -444,6 +444,7 @@ impl Store {
         }
     }
 
+    /// Removes a task in any state, with its notes. Does not record the task's id as finished.
     pub(super) fn remove(&mut self, id: TaskId) -> Option<Task> {
         self.set(id, State::Uncommitted);
         let task = self.tasks.remove(id)?;

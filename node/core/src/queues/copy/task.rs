@@ -218,11 +218,13 @@ impl Task {
     pub(super) fn entry(&self, id: TaskId) -> Entry {
         Entry {
             previous: self.first().saturating_sub(1),
-            task: self.carried(id),
+            task: self.to_carried(id),
         }
     }
 
-    pub(in crate::queues) fn carried(&self, id: TaskId) -> Carried {
+    /// Converts the task to the form in which it is sent. Its state is reduced to ready, given or
+    /// dead.
+    pub(in crate::queues) fn to_carried(&self, id: TaskId) -> Carried {
         let standing = match self.state() {
             State::Uncommitted | State::Ready | State::Later(_) | State::Delayed(_) => {
                 Standing::Ready

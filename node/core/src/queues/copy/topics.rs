@@ -60,7 +60,7 @@ pub(in crate::queues) struct Topics {
 
 impl Topics {
     /// Updates the index for a message whose state changes.
-    pub(super) fn change(&mut self, task: &Task, before: State, after: State) {
+    pub(super) fn update_state(&mut self, task: &Task, before: State, after: State) {
         let topic = hash(task);
         if let Some((lane, order)) = self.head(topic) {
             self.heads.remove(&(lane, order));

@@ -107,7 +107,7 @@ impl Journal {
     }
 
     /// How urgently the queues must write changes to the disk.
-    pub(super) fn unsynced(&self) -> WriteUrgency {
+    pub(super) fn write_urgency(&self) -> WriteUrgency {
         let next = self.batches.next();
         if next.is_urgent || self.is_behind {
             WriteUrgency::Urgent
@@ -120,7 +120,7 @@ impl Journal {
 
     /// Notes which disk rows must be written or erased because of a `change` to a copy of the
     /// queue. `store` has that copy's tasks before the change is applied.
-    pub(in crate::queues) fn note(
+    pub(in crate::queues) fn note_change(
         &mut self,
         queue: &Bytes,
         change: &Change,
@@ -154,6 +154,8 @@ impl Journal {
         }
     }
 
+    /// Schedules the tasks, idempotency keys and finished ids of a piece for the next disk batch.
+    /// Skips the tasks and keys that are already stored.
     fn note_piece(&mut self, queue: &Bytes, piece: &Piece, now: Time) {
         let stored = &self.stored;
         let queues = &mut self.batches.next_mut().queues;

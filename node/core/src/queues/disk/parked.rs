@@ -104,7 +104,7 @@ impl Parked {
         }
         if !done.is_empty() {
             let change = Change::Gone(done);
-            journal.note(queue, &change, &parked.store, now);
+            journal.note_change(queue, &change, &parked.store, now);
             parked.apply(&change, now);
         }
 

@@ -127,7 +127,7 @@ impl Admission {
         if is_stray && !self.strays.admit(context, queue, from) {
             return false;
         }
-        if !self.accepts(context, queues, queue, from) {
+        if !self.admit_queue(context, queues, queue, from) {
             return false;
         }
         if is_stray {
@@ -151,7 +151,7 @@ impl Admission {
         if registration.credit == 0 {
             return queues.get_active(queue).is_some();
         }
-        let accepts = self.accepts(context, queues, queue, from);
+        let accepts = self.admit_queue(context, queues, queue, from);
         if accepts {
             self.strays.remove(context, queue);
         }
@@ -186,6 +186,8 @@ impl Admission {
         }
     }
 
+    /// Computes a queue's current limits from its rule and the node's byte budget, less the room
+    /// that is reserved for incoming hand-offs.
     pub(super) fn capacity_of(
         &self,
         context: &Context,
@@ -354,7 +356,7 @@ impl Admission {
 
     /// Whether this queue exists here, or the limit on the number of queues allows creating it. If
     /// not, remembers node `from`, to ask it for its tasks and workers again when there is room.
-    fn accepts(
+    fn admit_queue(
         &mut self,
         context: &mut Context,
         queues: &Registry,

@@ -128,7 +128,7 @@ impl QueueOwner {
                 if !is_dead {
                     open.items += 1;
                     open.bytes += cost;
-                    capacity.take(cost);
+                    capacity.use_bytes(cost);
                 }
                 new.push(((id.origin, number), row));
                 restored.tasks.added += 1;

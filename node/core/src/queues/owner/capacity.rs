@@ -149,7 +149,7 @@ impl Capacity {
     }
 
     /// Subtracts the size of a newly accepted task from the node's free bytes.
-    pub(super) fn take(&mut self, bytes: usize) {
+    pub(super) fn use_bytes(&mut self, bytes: usize) {
         if self.free == 0 && bytes > self.share && self.spare.is_some() {
             self.oversized = Some(bytes);
         }

@@ -194,7 +194,7 @@ impl QueueOwner {
     }
 
     /// Moves the next inherited messages of the queue `from` to the consumer's queue `to`.
-    pub(super) fn inherit(
+    pub(super) fn move_inherited(
         &mut self,
         context: &mut Context,
         from: &Bytes,

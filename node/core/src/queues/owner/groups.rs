@@ -141,7 +141,7 @@ impl Groups {
 
     /// If a queue waits for room at this node, chooses a group whose backlog is dropped to make
     /// that room. It is the group that has had no clients for the longest time.
-    pub(super) fn victim(
+    pub(super) fn choose_victim(
         &self,
         context: &Context,
         queues: &Registry,
@@ -287,7 +287,7 @@ impl Groups {
     /// Copies the tasks `ids` into pieces for another queue of the same group, which has the same
     /// owner and replica. The tasks get new ids, because the target queue may count their old ids
     /// as finished.
-    pub(super) fn renumber(
+    pub(super) fn copy_with_new_ids(
         &mut self,
         context: &Context,
         copy: &QueueCopy,
@@ -308,7 +308,7 @@ impl Groups {
                 piece.message_ids.extend(message_id);
                 let age = task.entered.age_ms(context.now);
                 piece.ages.extend(age.map(|ms| (new, ms)));
-                let mut moved = task.carried(new);
+                let mut moved = task.to_carried(new);
                 if task.may_be_delivered() {
                     moved.mark();
                 }

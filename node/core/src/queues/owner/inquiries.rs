@@ -70,7 +70,7 @@ impl QueueOwner {
             (Inquiry::Leftovers, _) => Verdict::Unknown,
             _ if is_moving => Verdict::Later,
             (_, None) => Verdict::Unknown,
-            (Inquiry::Identify { key, task }, Some(owned)) => owned.identify(key, task),
+            (Inquiry::Identify { key, task }, Some(owned)) => owned.identify_push(key, task),
             _ if self.unconfirmed.len >= MAX_UNCONFIRMED => Verdict::Later,
             (_, Some(owned)) if owned.has_chores(context) || context.incoming.awaits_ids(queue) => {
                 Verdict::Later
@@ -99,7 +99,7 @@ impl QueueOwner {
     pub(super) fn check_unconfirmed(&mut self, context: &mut Context) {
         for queue in self.unconfirmed.queues.keys().cloned().collect::<Vec<_>>() {
             let owned = self.queues.get_mut(&queue);
-            self.unconfirmed.release(context, &queue, owned);
+            self.unconfirmed.answer_confirmed(context, &queue, owned);
         }
     }
 }
@@ -111,7 +111,7 @@ impl Unconfirmed {
 
     fn add(&mut self, queue: &Bytes, asker: Asker, mut new: Cancellation) {
         let waiting = self.queues.entry(queue.clone()).or_default();
-        new.repeat(waiting.iter().map(|(_, cancellation)| cancellation));
+        new.copy_earlier_answer(waiting.iter().map(|(_, cancellation)| cancellation));
         waiting.push_back((asker, new));
         self.len += 1;
     }
@@ -119,7 +119,7 @@ impl Unconfirmed {
     /// Answers those cancellations of a queue's tasks that have reached the replica and the disks.
     /// If this node no longer has the queue, tells the askers to try again, so that the next owner
     /// answers.
-    pub(super) fn release(
+    pub(super) fn answer_confirmed(
         &mut self,
         context: &mut Context,
         queue: &Bytes,

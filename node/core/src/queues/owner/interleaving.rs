@@ -74,7 +74,7 @@ impl QueueOwner {
         for name in &names {
             context.interleaved.remove(name);
         }
-        let (plan, has_more) = self.plan(context, &names, &former);
+        let (plan, has_more) = self.plan_deliveries(context, &names, &former);
         let is_executed = self.execute(context, &plan, &names, &former);
         if is_executed && has_more {
             let last = plan.last().map_or(names.len() - 1, |it| *it);
@@ -105,7 +105,7 @@ impl QueueOwner {
             for messages in due.chunk_by(|(_, target), (_, next_target)| target == next_target) {
                 let ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
                 let (_, target) = &messages[0];
-                self.inherit(context, name, target, &ids);
+                self.move_inherited(context, name, target, &ids);
                 if self.give(context, target, ids.len()) < ids.len() {
                     return false;
                 }
@@ -156,7 +156,7 @@ impl QueueOwner {
 
     /// For each of the next deliveries, its queue as an index of `names`, which end with those of
     /// `former`. Also returns whether another step could plan more.
-    fn plan(
+    fn plan_deliveries(
         &self,
         context: &Context,
         names: &[Bytes],

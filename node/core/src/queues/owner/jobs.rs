@@ -87,7 +87,7 @@ impl QueueOwner {
             .queues
             .all()
             .iter()
-            .map(|(queue, it)| (queue, delivered(it.store(), &sought)))
+            .map(|(queue, it)| (queue, possibly_delivered(it.store(), &sought)))
             .filter(|(queue, tasks)| {
                 !tasks.is_empty() && scope.as_ref().is_none_or(|it| it.allows(queue))
             })
@@ -153,7 +153,7 @@ impl QueueOwner {
 /// Those `sought` tasks that are in `store`, and may have been delivered to a worker. It iterates
 /// over the smaller of `store` and `sought`, because it is called for each of possibly thousands of
 /// queues.
-fn delivered(store: &Store, sought: &Sought) -> Vec<TaskId> {
+fn possibly_delivered(store: &Store, sought: &Sought) -> Vec<TaskId> {
     let is_delivered = |id: &TaskId| store.get(*id).is_some_and(|it| it.may_be_delivered());
     if store.len() >= sought.len() {
         return sought.keys().copied().filter(is_delivered).collect();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::QueueOwner;
 use super::bulk::has_reason;
-use super::queue::{OwnedQueue, running, waiting};
+use super::queue::{OwnedQueue, running_tasks, waiting_tasks};
 use crate::mesh::{Awake, Time};
 use crate::queues::sequences::ChangeSeq;
 
@@ -80,7 +80,7 @@ impl QueueOwner {
         self.queues
             .get_active(queue)
             .into_iter()
-            .flat_map(|it| waiting(it.store().iter(), now))
+            .flat_map(|it| waiting_tasks(it.store().iter(), now))
             .take(max)
             .collect()
     }
@@ -98,7 +98,9 @@ impl QueueOwner {
             .iter()
             .filter(|(_, task)| !matches!(task.state(), State::Delayed(_)));
         // Stop after the last ready task, so that a long tail of delayed tasks is not searched.
-        waiting(tasks, now).take(max.min(store.ready())).collect()
+        waiting_tasks(tasks, now)
+            .take(max.min(store.ready()))
+            .collect()
     }
 
     /// The delayed tasks of a queue that are due first, `max` at most.
@@ -113,7 +115,7 @@ impl QueueOwner {
             .get_active(queue)
             .into_iter()
             .flat_map(|it| it.store().delayed_tasks());
-        waiting(tasks, now).take(max).collect()
+        waiting_tasks(tasks, now).take(max).collect()
     }
 
     /// The oldest tasks in flight of a queue, `max` at most.
@@ -125,7 +127,7 @@ impl QueueOwner {
         awake: Awake,
     ) -> Vec<RunningTask> {
         let owned = self.queues.get_active(queue);
-        owned.map_or_else(Vec::new, |it| running(it.store(), max, now, awake))
+        owned.map_or_else(Vec::new, |it| running_tasks(it.store(), max, now, awake))
     }
 
     /// The dead letters of a queue whose reason contains a text, oldest first. Returns those in a

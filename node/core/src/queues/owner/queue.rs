@@ -50,7 +50,7 @@ use self::consumers::{Consumers, Lost};
 use self::feed::Feeds;
 use self::handoff::Handoff;
 use self::max_age::Sweep;
-pub(super) use self::operations::{awaits_retry, running, waiting};
+pub(super) use self::operations::{awaits_retry, running_tasks, waiting_tasks};
 pub(super) use self::redelivery::FailureReport;
 use self::redelivery::Redelivery;
 use self::renewal::Renewal;
@@ -292,7 +292,7 @@ impl OwnedQueue {
         }
 
         if self.store().dead() > 0 {
-            let count = dead_letters::displaced(context, self.store(), capacity, before);
+            let count = dead_letters::eviction_count(context, self.store(), capacity, before);
             self.evict_dead_letters(context, count);
         }
 

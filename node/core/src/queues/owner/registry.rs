@@ -315,7 +315,7 @@ impl Registry {
             let usage = usage_of(context, owned);
             let until = owned.store().next_due();
             self.schedule.count(owned.watch().watch, usage);
-            self.schedule.rest(owned.watch(), until);
+            self.schedule.skip_until(owned.watch(), until);
         }
     }
 

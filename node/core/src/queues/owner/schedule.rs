@@ -71,7 +71,7 @@ impl Schedule {
     }
 
     /// Lets the tick skip an idle queue until the queue changes, or at most until the time `until`.
-    pub(super) fn rest(&mut self, watched: Watched<'_>, until: Option<Time>) {
+    pub(super) fn skip_until(&mut self, watched: Watched<'_>, until: Option<Time>) {
         let Watched { queue, watch } = watched;
         if watch.is_awake {
             watch.is_awake = false;

@@ -97,7 +97,7 @@ impl Budget {
 
         // Only its next push shows whether the client pushes to one of the stuck queues.
         let may_try = self.is_stuck() && pusher.takes_errors && pusher.used.is_empty();
-        may_try || (!pusher.used.is_full(limits) && pusher.used.fits(self.usage(limits)))
+        may_try || (!pusher.used.is_full(limits) && pusher.used.has_room_in(self.usage(limits)))
     }
 
     fn is_stuck(&self) -> bool {
@@ -151,7 +151,7 @@ impl Budget {
     /// again, so it must poll.
     pub(super) fn has_share(&self, client: ClientId, limits: &Limits) -> bool {
         match (self.pushers.get(&client), self.share(client, limits)) {
-            (Some(pusher), Some(share)) => pusher.used.fits(share),
+            (Some(pusher), Some(share)) => pusher.used.has_room_in(share),
             _ => true,
         }
     }
@@ -173,7 +173,7 @@ impl Budget {
     ) -> bool {
         let fits = |usage: Usage| {
             let is_small = queue_bytes < usage.limit / QUEUE_SHARES;
-            (is_small && usage.fullness() < Fullness::Overfull) || used.fits(usage)
+            (is_small && usage.fullness() < Fullness::Overfull) || used.has_room_in(usage)
         };
         !used.is_full(limits)
             && fits(self.usage(limits))
@@ -216,6 +216,8 @@ impl Budget {
         self.grouped_bytes
     }
 
+    /// Counts an uncommitted task towards the node's budget and its client's share, until
+    /// [`Self::release`].
     pub(super) fn add(&mut self, push: &mut Push) {
         let bytes = push.cost();
         self.tasks += 1;
@@ -361,7 +363,7 @@ impl Used {
 
     /// Whether a client whose uncommitted tasks are `self` may push another task, given the `usage`
     /// of a memory budget that it shares with other connections.
-    fn fits(&self, usage: Usage) -> bool {
+    fn has_room_in(&self, usage: Usage) -> bool {
         match usage.fullness() {
             Fullness::HasRoom => true,
             // The shared budget is used up. Accept a task only from a client that has no

@@ -7,7 +7,7 @@ use crate::command::wrong_queue_name;
 
 /// Splits a message from a PUSH socket into the queue's name (the first frame) and the task's body
 /// (the rest). Returns an error text if the name is invalid.
-pub(super) fn task(chunk: &Bytes, span: &Span) -> Result<(Bytes, Bytes), String> {
+pub(super) fn parse_task(chunk: &Bytes, span: &Span) -> Result<(Bytes, Bytes), String> {
     let range = span.range();
     let mut all = frames(chunk, range.clone());
     let first = all.next().map(|(_, body)| body);

@@ -117,6 +117,7 @@ impl Pushes {
         });
     }
 
+    /// Lets `rewind` decide for each queue whether to start over, and then sends the unsent tasks.
     fn resend(&mut self, context: &mut Context, rewind: impl Fn(&Context, &Bytes, &mut Outgoing)) {
         let mut unsent = Vec::new();
         for (queue, outgoing) in &mut self.queues {

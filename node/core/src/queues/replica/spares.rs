@@ -128,7 +128,7 @@ impl Spares {
 
     /// For each copy that is being merged into this node's own queues: the queue's name, and the
     /// count and size of the tasks that are not merged yet.
-    pub(in crate::queues) fn merging(&self) -> impl Iterator<Item = (&Bytes, Amount)> {
+    pub(in crate::queues) fn unmerged_amounts(&self) -> impl Iterator<Item = (&Bytes, Amount)> {
         self.queues.iter().flat_map(|(queue, spares)| {
             spares
                 .iter()
@@ -228,7 +228,7 @@ impl Spare {
             former,
             disposition,
         } = self;
-        let is_refilled = former.refill(copy);
+        let is_refilled = former.restore_if_empty(copy);
         match disposition {
             Disposition::Merge(reader) => {
                 if is_refilled {

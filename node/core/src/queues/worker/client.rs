@@ -182,7 +182,7 @@ impl Worker {
             affinity: self.credits.affinity(&queue),
             silent: self.silent.has_queue(&queue) || credit.is_none() && self.has_unwritten(&queue),
             leaves: is_suspended && credit.is_some(),
-            holding: self.holding(&queue),
+            holding: self.tasks_using_credit(&queue),
             heard: self.credits.last_seq(&queue, key.owner).0,
             queue,
             worker: key.client,
@@ -195,7 +195,7 @@ impl Worker {
     }
 
     /// The tasks of a queue that use the worker's credit, sorted.
-    fn holding(&self, queue: &Bytes) -> Vec<TaskId> {
+    fn tasks_using_credit(&self, queue: &Bytes) -> Vec<TaskId> {
         let mut holding: Vec<TaskId> = self
             .in_flight
             .iter()
@@ -272,7 +272,7 @@ impl Worker {
 
     /// Ends one delivery of a task, and removes the task if the worker has no other delivery of it.
     /// Returns the task's queue, and its position in the order in which the worker's tasks arrived.
-    pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, ArrivalSeq)> {
+    pub(super) fn end_delivery(&mut self, id: TaskId) -> Option<(Bytes, ArrivalSeq)> {
         let in_flight = self.in_flight.get_mut(&id)?;
         let ended = (in_flight.queue.clone(), in_flight.number);
         in_flight.deliveries = in_flight.deliveries.saturating_sub(1);
@@ -301,7 +301,8 @@ impl Worker {
     /// returns true for the queue owner that sent them.
     pub(super) fn mark_waiting(&mut self, is_in_doubt: impl Fn(Instance) -> bool) {
         self.backlog.mark(&mut self.in_flight, &is_in_doubt);
-        self.isolation.mark(&mut self.in_flight, &is_in_doubt);
+        self.isolation
+            .mark_redelivered(&mut self.in_flight, &is_in_doubt);
     }
 
     /// Answers an invalid command with an error.
@@ -390,7 +391,8 @@ impl Worker {
                 context.outputs.push_back(Output::Client(client));
             }
         }
-        self.isolation.review(context, client, &mut self.in_flight)
+        self.isolation
+            .limit_waiting(context, client, &mut self.in_flight)
     }
 
     /// Returns tasks that this node holds back from the worker to their queues' owners, as
@@ -489,7 +491,7 @@ impl Worker {
 
     /// For a worker that has disconnected: returns its tasks by queue, and the kind of failure to
     /// report for them. The kind tells whether the worker had exactly one task.
-    pub(super) fn crash(&self) -> (BTreeMap<Bytes, Vec<TaskId>>, FailureKind) {
+    pub(super) fn lost_tasks(&self) -> (BTreeMap<Bytes, Vec<TaskId>>, FailureKind) {
         // If the worker does not ack, leave out the tasks that were never written to its socket,
         // because they cannot have crashed it.
         let unwritten = self.backlog.unwritten(&self.silent);

@@ -98,6 +98,8 @@ impl Relay {
         }
     }
 
+    /// Takes the next message with outcomes that wait to be relayed to node `to`. One message has
+    /// all outcomes of one route.
     pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
         let at = (Instance(0), ClientId(0));
         let scope = None;

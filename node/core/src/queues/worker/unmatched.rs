@@ -94,7 +94,7 @@ impl Unmatched {
             // the worker registers again. If the registration came first, the owner could give the
             // worker the same task again.
             let is_done = report.outcome == Outcome::Done;
-            ask(context, by, &[Query { task, is_done }]);
+            send_find_to_all(context, by, &[Query { task, is_done }]);
         }
         self.0.insert(key, report);
         context.start_ticking();
@@ -117,7 +117,7 @@ impl Unmatched {
             tasks.push(Query { task, is_done });
         }
         for (by, tasks) in due {
-            ask(context, by, &tasks);
+            send_find_to_all(context, by, &tasks);
         }
     }
 
@@ -173,7 +173,7 @@ struct Query {
 }
 
 /// Asks all nodes to look for these reported tasks in the queues that they own.
-fn ask(context: &mut Context, by: &Reporter, tasks: &[Query]) {
+fn send_find_to_all(context: &mut Context, by: &Reporter, tasks: &[Query]) {
     let (_, worker) = by.at;
     let done = tasks.iter().filter(|it| it.is_done).map(|it| it.task.id);
     let reclaimed = tasks.iter().filter(|it| !it.is_done).map(|it| it.task);

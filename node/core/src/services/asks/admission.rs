@@ -19,7 +19,7 @@ use crate::wire::services::{Code, Margin, RequestId};
 
 impl Asks {
     /// Accepts a client's request and sends it towards a worker, or refuses it with an error.
-    pub(in crate::services) fn ask(
+    pub(in crate::services) fn handle_request(
         &mut self,
         context: &mut Context,
         client: ClientId,
@@ -95,7 +95,7 @@ impl Asks {
         let state = context.clients.get_mut(&client);
         let restricted = state.as_ref().and_then(|it| it.rule.clone());
         let timeout = state.as_ref().and_then(|it| it.timeout);
-        let in_flight = state.map_or(0, |it| it.begin(&reply.address, Some(number)));
+        let in_flight = state.map_or(0, |it| it.begin_request(&reply.address, Some(number)));
         let exceeds_proxy_limit =
             !reply.address.is_empty() && in_flight > context.limits.proxied_in_flight;
         let rule = context.rule(&service);

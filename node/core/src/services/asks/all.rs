@@ -82,7 +82,7 @@ impl Asks {
             self.last += 1;
             let ask = self.open[&number].for_worker(self.last, node);
             if let Some(client) = context.clients.get_mut(&ask.client) {
-                client.begin(&ask.reply.address, Some(self.last));
+                client.begin_request(&ask.reply.address, Some(self.last));
             }
 
             let message = Message::WorkFor {

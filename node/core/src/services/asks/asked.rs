@@ -114,11 +114,11 @@ struct Rate {
 
 impl Rate {
     fn count(&mut self, now: Time) {
-        self.slide(now);
+        self.advance_window(now);
         self.count += 1;
     }
 
-    fn slide(&mut self, now: Time) {
+    fn advance_window(&mut self, now: Time) {
         let passed = now.saturating_sub(self.since);
         if passed < RATE_WINDOW {
             return;
@@ -134,7 +134,7 @@ impl Rate {
     }
 
     fn per_second(mut self, now: Time) -> f64 {
-        self.slide(now);
+        self.advance_window(now);
         let window = RATE_WINDOW.as_secs_f64();
         let passed = now.saturating_sub(self.since).as_secs_f64();
         let before = f64::from(self.before) * (1.0 - passed / window);

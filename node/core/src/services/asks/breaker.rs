@@ -107,7 +107,7 @@ impl Breakers {
     /// Counts a request that has timed out or lost its worker. The service's breaker opens after
     /// `threshold` failures in a row. Requests that are lost together with one worker count as one
     /// failure.
-    pub(super) fn failed(
+    pub(super) fn count_failure(
         &mut self,
         service: &Bytes,
         number: RequestSeq,
@@ -168,7 +168,7 @@ mod tests {
                 breakers.check(&RISK, RequestSeq::new(number), at(0.0), |_| true),
                 Verdict::Pass
             );
-            breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 3, at(0.0));
+            breakers.count_failure(&RISK, RequestSeq::new(number), at(0.0), 3, at(0.0));
         }
         assert_eq!(breakers.open(), 1);
         assert_eq!(
@@ -186,7 +186,7 @@ mod tests {
                 == RequestSeq::new(4)),
             refusal(3, 0.0)
         );
-        breakers.failed(&RISK, RequestSeq::new(4), at(1.0), 3, at(2.0));
+        breakers.count_failure(&RISK, RequestSeq::new(4), at(1.0), 3, at(2.0));
         assert_eq!(
             breakers.check(&RISK, RequestSeq::new(6), at(3.0), |_| true),
             refusal(4, 1.0)
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn a_probe_whose_requester_has_gone_is_followed_by_another() {
         let mut breakers = Breakers::default();
-        breakers.failed(&RISK, RequestSeq::FIRST, at(0.0), 1, at(0.0));
+        breakers.count_failure(&RISK, RequestSeq::FIRST, at(0.0), 1, at(0.0));
         assert_eq!(
             breakers.check(&RISK, RequestSeq::new(2), at(1.0), |_| true),
             Verdict::Pass
@@ -221,13 +221,13 @@ mod tests {
     fn an_answer_between_failures_resets_the_count() {
         let mut breakers = Breakers::default();
         for number in 0..10 {
-            breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 2, at(0.0));
+            breakers.count_failure(&RISK, RequestSeq::new(number), at(0.0), 2, at(0.0));
             breakers.succeeded(&RISK);
         }
         assert_eq!(breakers.open(), 0);
         // With a failure threshold of 0, the breaker is disabled and never opens.
         for number in 0..100 {
-            breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 0, at(0.0))
+            breakers.count_failure(&RISK, RequestSeq::new(number), at(0.0), 0, at(0.0))
         }
         assert_eq!(breakers.open(), 0);
     }
@@ -236,7 +236,7 @@ mod tests {
     fn each_lost_worker_counts_although_its_request_is_older_than_the_last_failure() {
         let mut breakers = Breakers::default();
         for (number, lost) in [(0, 1.0), (1, 1.2), (2, 1.4)] {
-            breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 3, at(lost));
+            breakers.count_failure(&RISK, RequestSeq::new(number), at(0.0), 3, at(lost));
         }
         assert_eq!(breakers.open(), 1);
     }

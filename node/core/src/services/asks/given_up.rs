@@ -38,7 +38,7 @@ impl GivenUp {
 
 impl Asks {
     /// A client has disconnected, so its requests are dropped.
-    pub(in crate::services) fn forget(&mut self, client: ClientId, now: Time) {
+    pub(in crate::services) fn handle_disconnect(&mut self, client: ClientId, now: Time) {
         let gone = self.open.extract_if(|_, ask| ask.client == client);
         for (_, ask) in gone.collect::<Vec<_>>() {
             self.release(&ask);

@@ -67,7 +67,7 @@ impl Asks {
         for id in maybe_lost {
             // Retry the request, because it may have been lost with its service's owner. If no time
             // is left for a retry, do nothing: the request soon ends at its deadline.
-            self.retry(context, id.number);
+            self.schedule_retry(context, id.number);
         }
 
         for number in self.surveys.keys().copied().collect::<BTreeSet<_>>() {

@@ -378,7 +378,7 @@ impl Asks {
         let id = ask.id;
         let service = ask.service.clone();
         let code = Code::WorkerLost;
-        if !self.retry(context, number) {
+        if !self.schedule_retry(context, number) {
             let text = "a node has gone while it waited for a worker: it may get no reply".into();
             context.failed[code as usize] += 1;
             context.outputs.push_back(Output::Failed {

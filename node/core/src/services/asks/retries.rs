@@ -34,7 +34,7 @@ fn wait(attempts: u32, random: u64) -> Time {
 impl Asks {
     /// Schedules a retry of a request, if its body was stored for retries and its deadline leaves
     /// enough time. Returns whether a retry was scheduled.
-    pub(super) fn retry(&mut self, context: &Context, number: RequestSeq) -> bool {
+    pub(super) fn schedule_retry(&mut self, context: &Context, number: RequestSeq) -> bool {
         let Some(ask) = self.open.get_mut(&number) else {
             return false;
         };

@@ -110,8 +110,8 @@ impl Asks {
         }
         while let Some((number, body)) = self.routes.new.pop_front() {
             if self.open.contains_key(&number) {
-                let route = self.choose(context, workers, number, &body);
-                self.follow(context, workers, route, number, body);
+                let route = self.choose_route(context, workers, number, &body);
+                self.send_on_route(context, workers, route, number, body);
             }
         }
     }
@@ -121,16 +121,18 @@ impl Asks {
             while let Some(held) = self.routes.held.get(&service)
                 && let Some((&number, body)) = held.first_key_value()
                 && let body = body.clone()
-                && let route = self.choose(context, workers, number, &body)
+                && let route = self.choose_route(context, workers, number, &body)
                 && !matches!(route, Route::Hold)
                 && let Some(body) = self.routes.take_held(&service, number)
             {
-                self.follow(context, workers, route, number, body);
+                self.send_on_route(context, workers, route, number, body);
             }
         }
     }
 
-    fn choose(
+    /// Decides where an open request goes next: to the hub, the service's owner, a local worker or
+    /// a node on a shortcut. The request may also have to wait.
+    fn choose_route(
         &mut self,
         context: &mut Context,
         workers: &mut Workers,
@@ -203,7 +205,8 @@ impl Asks {
         last.is_some_and(|it| it.owner.is_some() && it.worker.is_none_or(|at| at == context.me))
     }
 
-    fn follow(
+    /// Sends an open request on the chosen `route`, and records where it has gone.
+    fn send_on_route(
         &mut self,
         context: &mut Context,
         workers: &mut Workers,

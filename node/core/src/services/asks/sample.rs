@@ -53,6 +53,7 @@ struct Second {
 }
 
 impl Sample {
+    /// Counts a request that has ended. `failed` is its error code, or `None` if it has succeeded.
     pub(super) fn add(&mut self, failed: Option<Code>, now: Time) {
         let at = now.as_secs();
         if self.0.front().is_none_or(|it| it.at < at) {

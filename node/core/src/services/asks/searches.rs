@@ -99,7 +99,7 @@ impl Asks {
             ask.worker.take_if(|it| *it == from);
             patient.is_passed_on = true;
             if !context.mesh.is_live(to) {
-                self.search(context, [id.number]);
+                self.start_search(context, [id.number]);
             }
         }
     }
@@ -110,7 +110,7 @@ impl Asks {
         let maybe_lost = self.attempts(|ask| {
             ask.worker == Some(to) || ask.patient.as_ref().is_some_and(|it| it.is_passed_on)
         });
-        self.search(context, maybe_lost.into_iter().map(|it| it.number));
+        self.start_search(context, maybe_lost.into_iter().map(|it| it.number));
     }
 
     /// Starts a search for the requests without a deadline that may have passed through one of the
@@ -146,12 +146,12 @@ impl Asks {
             nodes.retain(|it| mesh.is_live(*it) || mesh.is_cut_off_from(*it));
             !nodes.is_empty()
         });
-        self.search(context, numbers);
+        self.start_search(context, numbers);
     }
 
     /// Starts a search for requests that may be lost, by asking the nodes that could have them.
     /// Skips requests with a deadline, which simply time out.
-    pub(super) fn search(
+    pub(super) fn start_search(
         &mut self,
         context: &mut Context,
         numbers: impl IntoIterator<Item = RequestSeq>,

@@ -159,7 +159,7 @@ impl Shortcuts {
                 self.set_phase(service, Phase::Opening(wait));
                 ShortcutChoice::Wait
             }
-            (_, single_host) => match paths.pick(context) {
+            (_, single_host) => match paths.pick_host(context) {
                 Some(node) => ShortcutChoice::Host(node, single_host.map(|(_, series)| series)),
                 None if single_host.is_some() && self.begin_closing(context, service) => {
                     ShortcutChoice::Wait
@@ -330,7 +330,7 @@ impl Paths {
     /// Picks the node for the next request on this shortcut, and counts the request. Nodes get
     /// requests in proportion to their workers' capacity. Returns `None` if no node can take one
     /// now.
-    fn pick(&mut self, context: &Context) -> Option<Instance> {
+    fn pick_host(&mut self, context: &Context) -> Option<Instance> {
         let is_usable = |node| {
             context.reaches(node) && !context.is_full(node) && !context.mesh.is_peer_draining(node)
         };

@@ -42,7 +42,7 @@ impl Pool {
     /// Grants the node `requester` a shortcut if that node's next request is likely to find a free
     /// worker. `picked` is the worker that the owner has just chosen for that node's current
     /// request.
-    pub(super) fn grant(
+    pub(super) fn grant_shortcut(
         &mut self,
         context: &mut Context,
         service: &Bytes,

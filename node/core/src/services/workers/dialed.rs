@@ -96,7 +96,7 @@ impl Dialed {
 
     /// The idle connections to close: those that no requester may reuse, those that have been idle
     /// for too long, and the oldest beyond `MAX_IDLE`.
-    fn surplus(&self, now: Time) -> Vec<ClientId> {
+    fn surplus_connections(&self, now: Time) -> Vec<ClientId> {
         let mut surplus = Vec::new();
         let mut reusable = Vec::new();
         for (client, connection) in &self.connections {
@@ -222,7 +222,7 @@ impl Workers {
 
     pub(super) fn close_surplus(&mut self, context: &mut Context, worker: ClientId) {
         if let Some(dialed) = self.dialed.get_mut(&worker) {
-            for client in dialed.surplus(context.now) {
+            for client in dialed.surplus_connections(context.now) {
                 // Close this idle connection unless it is the worker's last one. Without any
                 // connection, the worker would be deregistered until the next one opens.
                 if dialed.connections.len() > 1 {

@@ -81,7 +81,7 @@ impl Workers {
             self.next_report
                 .get_or_insert(context.now + REPORT_DIRECT_AFTER);
         } else {
-            self.report(context, client, &service);
+            self.report_free_credit(context, client, &service);
         }
     }
 
@@ -117,7 +117,7 @@ impl Workers {
         if !was_contested {
             return self.accept(context, work);
         }
-        self.report(context, work.worker, &work.service);
+        self.report_free_credit(context, work.worker, &work.service);
         self.report_used(context, work.owner, &work.service);
         work.request.send_back(context, work.owner, &work.service);
     }
@@ -130,7 +130,7 @@ impl Workers {
                 && served.direct.unreported > 0
             {
                 let owner = served.owner;
-                self.report(context, client, service);
+                self.report_free_credit(context, client, service);
                 self.report_used(context, owner, service);
             }
         }
@@ -150,12 +150,12 @@ impl Workers {
                 .map(|(service, _)| (*client, service.clone()))
         });
         for (client, service) in Vec::from_iter(unreported) {
-            self.report(context, client, &service);
+            self.report_free_credit(context, client, &service);
         }
     }
 
     /// Tells the owner a worker's free credit.
-    fn report(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
+    fn report_free_credit(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
         if self.is_retiring {
             return;
         }

@@ -43,14 +43,14 @@ impl Workers {
         let gate = self.gates.entry(key.clone()).or_default();
         gate.held.push_back(work);
         if gate.held.len() == 1 {
-            self.advance(context, &key);
+            self.advance_gate(context, &key);
         }
     }
 
     /// Passes the held-back requests of one requester's node and service (`key`) to their workers,
     /// in order. Stops at the first request that may have been resent, and asks that node whether
     /// it may run.
-    fn advance(&mut self, context: &mut Context, key: &(Instance, Bytes)) {
+    fn advance_gate(&mut self, context: &mut Context, key: &(Instance, Bytes)) {
         while let Some(gate) = self.gates.get_mut(key)
             && let Some(work) = gate.held.pop_front()
         {
@@ -96,7 +96,7 @@ impl Workers {
             } else {
                 self.discard(context, work)
             }
-            self.advance(context, &key);
+            self.advance_gate(context, &key);
         }
     }
 
@@ -149,7 +149,7 @@ impl Workers {
             .collect::<Vec<_>>()
         {
             self.gates.entry(key.clone()).or_default().fence = None;
-            self.advance(context, &key);
+            self.advance_gate(context, &key);
         }
     }
 

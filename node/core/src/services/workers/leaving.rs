@@ -116,18 +116,22 @@ impl Workers {
 
     pub(in crate::services) fn is_awaited(&self, context: &Context, client: ClientId) -> bool {
         let worker = context.dialed_worker(client).unwrap_or(client);
-        self.awaited(context, worker).next().is_some()
+        self.awaited_requests(context, worker).next().is_some()
     }
 
     fn all_awaited(&self, context: &Context) -> impl Iterator<Item = &InFlight> {
         self.workers
             .keys()
-            .flat_map(move |it| self.awaited(context, *it))
+            .flat_map(move |it| self.awaited_requests(context, *it))
     }
 
     /// The requests of a worker that a drain waits for. After its deadline, a request has got an
     /// error, so nobody needs its reply.
-    fn awaited(&self, context: &Context, client: ClientId) -> impl Iterator<Item = &InFlight> {
+    fn awaited_requests(
+        &self,
+        context: &Context,
+        client: ClientId,
+    ) -> impl Iterator<Item = &InFlight> {
         let must_reply = context
             .clients
             .get(&client)
@@ -212,7 +216,7 @@ impl Workers {
     /// that service.
     pub(in crate::services) fn is_any_paused_busy(&self, context: &Context) -> bool {
         self.leaving.paused.iter().any(|(client, services)| {
-            let mut requests = self.awaited(context, *client);
+            let mut requests = self.awaited_requests(context, *client);
             requests.any(|it| services.contains_key(&it.service))
         })
     }

@@ -22,6 +22,8 @@ impl Workers {
         self.next_check.into_iter().chain(self.next_report).min()
     }
 
+    /// Sends the reports on direct requests that are due. Periodically checks the workers with a
+    /// ROUTER socket for unanswered requests and surplus connections.
     pub(in crate::services) fn handle_timeout(&mut self, context: &mut Context) {
         self.report_direct_if_due(context);
         if self.next_check.take_if(|at| *at <= context.now).is_none() {
@@ -50,6 +52,8 @@ impl Workers {
         client.is_some_and(|it| it.is_router()) || self.dialed.contains_key(&worker)
     }
 
+    /// Asks the requesters' nodes whether they still wait for a worker's unanswered requests.
+    /// Abandons the requests that have expired, or whose requester's node has long been gone.
     fn check_unanswered(&mut self, context: &mut Context, client: ClientId) {
         let Some(worker) = self.workers.get_mut(&client) else {
             return;

@@ -29,7 +29,10 @@ impl Cancellation {
     /// If `all` has an earlier cancellation of the same task that still waits for replication,
     /// copies its answer. Without this, a client that repeats its request would be told that the
     /// task was already finished.
-    pub(in crate::queues::owner) fn repeat<'a>(&mut self, mut all: impl Iterator<Item = &'a Self>) {
+    pub(in crate::queues::owner) fn copy_earlier_answer<'a>(
+        &mut self,
+        mut all: impl Iterator<Item = &'a Self>,
+    ) {
         if self.verdict == Verdict::Finished
             && let Some(first) = all.find(|it| it.task == self.task)
         {
@@ -74,7 +77,7 @@ impl OwnedQueue {
             self.counts.cancelled += 1;
             // The queue can move before the answer is final, and its next owner must not take the
             // task for done.
-            self.remember(context, id, Verdict::Later);
+            self.remember_verdict(context, id, Verdict::Later);
             self.copy.remove_for_good(context, vec![removed]);
         }
 
@@ -144,13 +147,13 @@ impl OwnedQueue {
         if remembered_verdict(self.copy(), cancellation.task) == Verdict::Finished
             && verdict != Verdict::Finished
         {
-            self.remember(context, cancellation.task, verdict);
+            self.remember_verdict(context, cancellation.task, verdict);
         }
         Some(verdict)
     }
 
     /// Stores the answer to a cancellation. `Later` stands for one that is not final yet.
-    fn remember(&mut self, context: &mut Context, task: TaskId, verdict: Verdict) {
+    fn remember_verdict(&mut self, context: &mut Context, task: TaskId, verdict: Verdict) {
         let id = MessageId {
             tasks: Vec::new(),
             ..MessageId::new(key_of(task, verdict), task)
@@ -161,7 +164,7 @@ impl OwnedQueue {
 
     /// Finds the task id of a committed push. That is `own`, the id that the pusher's node has
     /// assigned, unless the push was a duplicate of another task with the same idempotency `key`.
-    pub(in crate::queues::owner) fn identify(&self, key: u128, own: TaskId) -> Verdict {
+    pub(in crate::queues::owner) fn identify_push(&self, key: u128, own: TaskId) -> Verdict {
         let copy = self.copy();
         let duplicates = copy.deduplication.tasks(key).iter().copied();
         let is_listed = duplicates.clone().any(|it| it == own);

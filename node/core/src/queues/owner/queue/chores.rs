@@ -121,7 +121,7 @@ impl Chores {
         while left > 0
             && let Some((origin, range)) = self.unmarked.pop_first()
         {
-            let (tasks, rest) = split(store, range, &mut left);
+            let (tasks, rest) = first_tasks_in_range(store, range, &mut left);
             context.steps.spend(tasks.len() / MARKS_PER_TASK);
             for id in tasks {
                 store.mark(id);
@@ -130,13 +130,15 @@ impl Chores {
         }
     }
 
+    /// Finishes stored tasks in the pending ranges of finished ids, as many as the current step
+    /// allows.
     pub(super) fn finish_some(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         let mut left = context.steps.allowance();
         let mut done = Vec::new();
         while left > 0
             && let Some(range) = self.finished.pop_front()
         {
-            let (tasks, rest) = split(copy.store(), range, &mut left);
+            let (tasks, rest) = first_tasks_in_range(copy.store(), range, &mut left);
             done.extend(tasks);
             self.finished.extend(rest);
         }
@@ -155,7 +157,7 @@ impl Chores {
                 first,
                 last: u64::MAX,
             };
-            let (tasks, rest) = split(copy.store(), range, &mut left);
+            let (tasks, rest) = first_tasks_in_range(copy.store(), range, &mut left);
             context.steps.spend(tasks.len());
             for id in tasks {
                 copy.move_behind_previous(id);
@@ -170,7 +172,11 @@ impl Chores {
 
 /// Returns the first tasks of `store` in a range of ids, `left` at most, and reduces `left` by
 /// their number. Also returns the rest of the range, if it has more tasks.
-fn split(store: &Store, range: IdRange, left: &mut usize) -> (Vec<TaskId>, Option<IdRange>) {
+fn first_tasks_in_range(
+    store: &Store,
+    range: IdRange,
+    left: &mut usize,
+) -> (Vec<TaskId>, Option<IdRange>) {
     let mut all = store.within(range);
     let tasks: Vec<_> = all.by_ref().take(*left).collect();
     *left -= tasks.len();

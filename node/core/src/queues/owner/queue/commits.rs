@@ -172,7 +172,7 @@ impl Commits {
 
     /// The ranges of tasks whose acks may not have reached their pushers' nodes, because those
     /// nodes are cut off from this one. Such a node may send the tasks to another owner, too.
-    pub(super) fn unconfirmed(&self, context: &Context) -> impl Iterator<Item = IdRange> {
+    pub(super) fn unconfirmed_ranges(&self, context: &Context) -> impl Iterator<Item = IdRange> {
         self.origins
             .iter()
             .filter(|(_, it)| it.confirmed < it.received)
@@ -330,7 +330,7 @@ impl Commits {
                 if capacity.is_full(store) && !may_use_reserve {
                     return false;
                 }
-                capacity.take(capacity.next.bytes);
+                capacity.use_bytes(capacity.next.bytes);
                 store.set(id, State::Ready);
             }
             let last = numbers.entry(Instance(pushed.origin)).or_default();

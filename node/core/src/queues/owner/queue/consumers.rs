@@ -299,8 +299,9 @@ impl Consumers {
     /// failed. The worker also stops counting as stuck.
     pub(super) fn take_from(&mut self, worker_id: &WorkerId, tasks: &[TaskId]) {
         self.note_on_time(worker_id);
-        self.pool
-            .change(worker_id, |it| tasks.iter().for_each(|id| it.end(*id)));
+        self.pool.change(worker_id, |it| {
+            tasks.iter().for_each(|id| it.remove_task(*id))
+        });
         self.take_from_leaving(worker_id, tasks);
     }
 
@@ -308,14 +309,16 @@ impl Consumers {
     /// which names the worker if that is known.
     pub(super) fn release(&mut self, id: TaskId, state: State) {
         if let State::Given(Some(worker_id), _) = state {
-            self.pool.change(&worker_id, |worker| worker.end(id));
+            self.pool
+                .change(&worker_id, |worker| worker.remove_task(id));
             self.take_from_leaving(&worker_id, &[id]);
         } else {
             // Remove the task from all workers. A former owner may have delivered it, so its worker
             // is unknown.
             let workers = self.pool.iter().map(|(worker_id, _)| *worker_id);
             for worker_id in workers.collect::<Vec<_>>() {
-                self.pool.change(&worker_id, |worker| worker.end(id));
+                self.pool
+                    .change(&worker_id, |worker| worker.remove_task(id));
             }
         }
     }

@@ -28,7 +28,7 @@ pub(super) fn reason(context: &Context, store: &Store, full_reason: &Bytes) -> B
 /// How many dead letters must be evicted to make room for the tasks that were just committed.
 /// `before` is the count and size of the tasks that were still to be done before that commit. No
 /// more room is freed than the new tasks take, even if the queue stays above its limits.
-pub(super) fn displaced(
+pub(super) fn eviction_count(
     context: &Context,
     store: &Store,
     capacity: &Capacity,

@@ -82,7 +82,7 @@ pub(super) fn give(
         if let Some(task) = copy.store().get(id) {
             counts.given += 1;
             counts.again += u64::from(task.attempt.is_any());
-            let mut task = task.carried(id);
+            let mut task = task.to_carried(id);
             let note = marks::choose(&mut task, copy.store().notes().of(id));
             reserved.extend(note.map(|it| (id, it)));
             if load.is_suspect {
@@ -155,7 +155,7 @@ fn next(
     if let Some(changed) = changed_lanes
         && workers.is_any_sticky()
     {
-        sticky.reopen(changed, workers);
+        sticky.reopen_lanes(changed, workers);
         return sticky.next(store, store.topics()?, workers, attempts);
     }
     let store = &*store;
@@ -182,7 +182,7 @@ fn next(
         }
 
         let retry = Retry::new(store, task, workers, attempts);
-        match retry.choose(workers, load) {
+        match retry.choose_worker(workers, load) {
             Some(worker_id) => return Some((id, worker_id)),
             None if load.is_suspect => {
                 retry.drain_one(workers);
@@ -219,6 +219,6 @@ fn find_later_retry(
         }
         refused = history;
         let retry = Retry::new(store, task, workers, attempts);
-        Some((id, retry.choose(workers, Load::of(store, id))?))
+        Some((id, retry.choose_worker(workers, Load::of(store, id))?))
     })
 }

@@ -86,6 +86,8 @@ impl OwnedQueue {
         Some(Wait::at(done, format!("commits wait for {what}")))
     }
 
+    /// What keeps the queue's ready tasks from being delivered. `None` if there are none, another
+    /// node owns the queue, or no cause is known.
     fn delivery_wait(&self, context: &Context) -> Option<Wait> {
         let name = self.name();
         if !self.store().has_ready() || !context.owns(name) {

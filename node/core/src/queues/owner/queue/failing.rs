@@ -56,7 +56,7 @@ impl Failing {
     /// Counts the earlier failures of a task from another owner or a disk towards the warning that
     /// the queue's tasks keep failing. Without this, a restart would hide the warning until the
     /// task's next attempt, which can be an hour away.
-    pub(super) fn inherit(&mut self, store: &Store, id: TaskId, now: Time) {
+    pub(super) fn count_earlier_failures(&mut self, store: &Store, id: TaskId, now: Time) {
         let task = open(store, id).filter(|it| it.attempt.failures() >= MIN_INHERITED_FAILURES);
         if let Some(task) = task {
             self.note_failure(store, id, now);

@@ -164,7 +164,7 @@ impl Feeds {
 
     /// Extends or restarts the replica's backfill, so that it also sends the tasks and finished ids
     /// that the caller is about to merge into `store`.
-    pub(super) fn extend(&mut self, store: &Store) {
+    pub(super) fn extend_backfill(&mut self, store: &Store) {
         let reader = self.backfill_mut().and_then(|it| it.reader.take());
         if reader.is_none()
             && store.len() > 0
@@ -180,7 +180,7 @@ impl Feeds {
 
     /// Sends the replica further pieces of the tasks that it lacks, up to the limit of unacked
     /// bytes.
-    pub(super) fn fill(&mut self, context: &mut Context, queue: &Bytes, copy: &QueueCopy) {
+    pub(super) fn send_backfill(&mut self, context: &mut Context, queue: &Bytes, copy: &QueueCopy) {
         while let Some(route) = self.replica().map(Route::Replica)
             && !self.would_fill_disk(context, &copy.store)
             && let Some(reader) = self.backfill_mut().and_then(|it| it.reader.as_mut())
@@ -192,10 +192,12 @@ impl Feeds {
             let read = reader.read(copy, context.limits.piece_bytes(), context.now);
             self.send(context, queue, Change::Backlog(read.piece));
             if read.is_last {
-                self.complete(context, queue);
+                self.complete_backfill(context, queue);
             }
             let change = self.last;
-            let permit = context.windows.take(route, read.weight, context.now);
+            let permit = context
+                .windows
+                .reserve_room(route, read.weight, context.now);
             let backfill = self.backfill_mut().expect("only an ack ends it");
             backfill.note_sent(change, read.amount, permit);
         }
@@ -208,13 +210,13 @@ impl Feeds {
             && let Some(backfill) = &feed.backfill
             && let Some(reader) = &backfill.reader
         {
-            return reader.brings_new(reader.ahead(store).next(), &feed.held);
+            return reader.brings_new(reader.unread_tasks(store).next(), &feed.held);
         }
         false
     }
 
     /// Tells the replica that the backfill has ended, so that it now has the whole queue.
-    pub(super) fn complete(&mut self, context: &mut Context, queue: &Bytes) {
+    pub(super) fn complete_backfill(&mut self, context: &mut Context, queue: &Bytes) {
         self.send(context, queue, Change::Seen(Vec::new()));
         if let Some(feed) = &mut self.current {
             feed.complete_at = feed.seq;

@@ -76,6 +76,6 @@ impl OwnedQueue {
     ) -> bool {
         let now = context.awake_time();
         self.consumers.is_catching_up(&worker_id)
-            || started_at.is_some_and(|at| self.renewal.awaits(worker_id, at, now))
+            || started_at.is_some_and(|at| self.renewal.may_still_join(worker_id, at, now))
     }
 }

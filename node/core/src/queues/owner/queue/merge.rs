@@ -111,7 +111,7 @@ fn take_over_all(
     chores: &mut Chores,
     arrived: &[Carried],
 ) {
-    let holders = holders(workers, copy.content(), arrived);
+    let holders = find_holders(workers, copy.content(), arrived);
     for task in arrived {
         if let Some(misplaced) = copy.states().move_forward(task.id) {
             let is_due = !context.incoming.is_postponed(copy.name())
@@ -126,7 +126,7 @@ fn take_over_all(
             holders.get(&task.id).copied(),
         );
         if task.attempt.failures() > 0 {
-            redelivery.inherit(context, copy, task.id);
+            redelivery.count_earlier_failures(context, copy, task.id);
         }
     }
 }
@@ -438,7 +438,11 @@ fn marks_of(piece: &Piece) -> HashMap<TaskId, u8> {
 /// Finds the worker that has each of these `tasks`, which a former owner has delivered. Workers
 /// list their tasks when they register. If progress was reported on a task, a worker matches only
 /// if it has the same redelivery mark (attempt number) as those reports.
-fn holders(workers: &WorkerPool, copy: &QueueCopy, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
+fn find_holders(
+    workers: &WorkerPool,
+    copy: &QueueCopy,
+    tasks: &[Carried],
+) -> HashMap<TaskId, WorkerId> {
     let mut holders = HashMap::new();
     for (worker_id, worker) in workers.iter().filter(|(_, it)| it.busy() > 0) {
         let held = tasks

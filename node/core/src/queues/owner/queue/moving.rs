@@ -336,7 +336,7 @@ impl OwnedQueue {
             self.mark_all(context);
         } else if context.mesh.is_split() {
             self.commits
-                .unconfirmed(context)
+                .unconfirmed_ranges(context)
                 .for_each(|it| self.chores.mark(it));
             self.chores.advance(context, &mut self.copy);
         }

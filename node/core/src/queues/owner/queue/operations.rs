@@ -44,6 +44,8 @@ impl Selection {
 }
 
 impl OwnedQueue {
+    /// Applies an operator's command to the queue. The result is partial if more tasks match than
+    /// one call handles, or if this copy may be incomplete.
     pub(in crate::queues::owner) fn operate(
         &mut self,
         context: &mut Context,
@@ -61,10 +63,10 @@ impl OwnedQueue {
         }
 
         match operation {
-            Operation::Pause(wall) if exists => self.switch(context, true, wall),
-            Operation::Resume(wall) if exists => self.switch(context, false, wall),
+            Operation::Pause(wall) if exists => self.set_paused(context, true, wall),
+            Operation::Resume(wall) if exists => self.set_paused(context, false, wall),
             Operation::Delete if self.is_paused() && !has_more => {
-                self.switch(context, false, Time::ZERO)
+                self.set_paused(context, false, Time::ZERO)
             }
             _ => {}
         }
@@ -144,7 +146,7 @@ impl OwnedQueue {
         self.copy.remove_for_good(context, ids);
     }
 
-    fn switch(&mut self, context: &mut Context, pauses: bool, wall: Time) {
+    fn set_paused(&mut self, context: &mut Context, pauses: bool, wall: Time) {
         // An operator repeats a command until it is confirmed. A repeat must not restart it.
         let is_recent = |at: Time| context.now < at + COMMAND_REPEATED_WITHIN;
         if pauses == self.is_paused() && self.switched_at.is_some_and(is_recent) {
@@ -218,7 +220,7 @@ fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
 }
 
 /// Describes up to `max` tasks that workers are running, the longest running first.
-pub(in crate::queues::owner) fn running(
+pub(in crate::queues::owner) fn running_tasks(
     store: &Store,
     max: usize,
     now: Time,
@@ -249,7 +251,7 @@ pub(in crate::queues::owner) fn running(
 }
 
 /// Describes those of `tasks` that wait for a worker or for the end of a delay.
-pub(in crate::queues::owner) fn waiting<'a>(
+pub(in crate::queues::owner) fn waiting_tasks<'a>(
     tasks: impl Iterator<Item = (TaskId, &'a Task)>,
     now: Time,
 ) -> impl Iterator<Item = WaitingTask> {

@@ -186,7 +186,7 @@ impl Outage {
     /// Counts a failure of task `id` at worker `by`, which may begin an outage: a period in which
     /// all tasks fail, and failures use up no attempts. Returns the task's new count of failures,
     /// and whether the task becomes a dead letter.
-    pub(super) fn count(
+    pub(super) fn count_failure(
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
@@ -318,7 +318,8 @@ impl Outage {
                 .push_back(Output::Outage(copy.name().clone(), limit));
         }
         self.is_active = true;
-        self.streak.undo(context, copy, self.blames_tasks());
+        self.streak
+            .refund_attempts(context, copy, self.blames_tasks());
     }
 
     /// Whether the outage has ended and returned so often that the tasks are probably bad, rather
@@ -362,7 +363,12 @@ impl Streak {
     /// Gives the tasks back the attempts that they have used in this run of failures, because the
     /// workers were at fault. This also revives the resulting dead letters. With `blames_tasks`,
     /// the tasks may be at fault after all, so each task's first failure stays counted.
-    fn undo(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, blames_tasks: bool) {
+    fn refund_attempts(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        blames_tasks: bool,
+    ) {
         self.consecutive.clear();
         for (id, task) in std::mem::take(&mut self.tasks) {
             match copy.store().state(id) {

@@ -50,7 +50,7 @@ impl Pieces {
         let postponed = self.postponed[self.next.unwrap_or(0)..]
             .iter()
             .filter_map(|id| Some((*id, store.get(*id)?)));
-        self.reader.ahead(store).chain(postponed)
+        self.reader.unread_tasks(store).chain(postponed)
     }
 
     /// Whether only postponed tasks are left.
@@ -95,6 +95,8 @@ impl Pieces {
         self.is_sorted &= self.next.is_some();
     }
 
+    /// Reads the next piece of a hand-off. If the queue needs several pieces, tasks that can wait
+    /// are postponed until all others have been read.
     pub(super) fn read(&mut self, context: &Context, copy: &ReplicatedCopy) -> Read {
         let content = copy.content();
         let bytes = context.limits.piece_bytes();

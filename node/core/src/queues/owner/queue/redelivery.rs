@@ -101,7 +101,12 @@ impl Redelivery {
 
     /// Counts the earlier failures of a task from another copy towards the warning that the queue's
     /// tasks keep failing.
-    pub(super) fn inherit(&mut self, context: &Context, copy: &ReplicatedCopy, id: TaskId) {
+    pub(super) fn count_earlier_failures(
+        &mut self,
+        context: &Context,
+        copy: &ReplicatedCopy,
+        id: TaskId,
+    ) {
         // Ignore the task's failures if its origin's next task in this queue is finished, because
         // then not all tasks fail. That task's number may be above `number + 1`, but the numbers in
         // between are recorded as finished with it.
@@ -112,7 +117,8 @@ impl Redelivery {
         if !copy.content().finished.contains(next)
             && !context.rule(copy.name()).jobs.expects_postponing()
         {
-            self.failing.inherit(copy.store(), id, context.now);
+            self.failing
+                .count_earlier_failures(copy.store(), id, context.now);
         }
     }
 
@@ -207,7 +213,7 @@ impl Redelivery {
             let is_inherited = matches!(state, Some(State::Given(None, _)));
             if state == Some(State::Ready) && is_given_back && failure.why != FailureKind::Rejected
             {
-                self.postpone(context, copy, id, failure);
+                self.apply_retry_delay(context, copy, id, failure);
             } else if !is_unseen || is_inherited {
                 let workers = consumers.pool_mut();
                 self.redeliver(context, copy, workers, (id, Some(worker_id)), failure);
@@ -266,7 +272,7 @@ impl Redelivery {
         }
 
         self.outage.check(context, copy, consumers.pool_mut());
-        for (task, by) in time_limit::exceeded(context, copy) {
+        for (task, by) in time_limit::overdue_jobs(context, copy) {
             time_limit::expire(context, copy, task, by);
             consumers.note_late(&by, task.id);
             self.expired += 1;
@@ -418,9 +424,9 @@ impl Redelivery {
                 self.outage.note_rejected(id);
                 ((attempt.failures() + 1).min(Attempts::MAX_FAILURES), true)
             }
-            _ if is_failure && !is_excused => {
-                self.outage.count(context, copy, workers, id, from, why)
-            }
+            _ if is_failure && !is_excused => self
+                .outage
+                .count_failure(context, copy, workers, id, from, why),
             _ => (attempt.failures(), false),
         };
 
@@ -461,7 +467,7 @@ impl Redelivery {
 
     /// Applies a failure to a task that is ready because its owner was lost while it ran. That
     /// owner may have counted the failure already, so only the delay of the retry applies.
-    fn postpone(
+    fn apply_retry_delay(
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,

@@ -33,7 +33,12 @@ impl Renewal {
 
     /// Whether a consumer that has joined the group at `started_at` may still join this queue. One
     /// that has just left it is probably leaving the others too, which must not get ahead.
-    pub(super) fn awaits(&mut self, worker_id: WorkerId, started_at: Awake, now: Awake) -> bool {
+    pub(super) fn may_still_join(
+        &mut self,
+        worker_id: WorkerId,
+        started_at: Awake,
+        now: Awake,
+    ) -> bool {
         let has_left = self.joined_at(worker_id).is_some();
         if has_left {
             let left_at = *self.left_at.get_or_insert(now);

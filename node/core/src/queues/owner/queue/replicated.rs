@@ -134,7 +134,7 @@ impl ReplicatedCopy {
     ) {
         match source {
             Source::Paced => self.send_early(context, known.iter().copied(), Change::Backlog),
-            Source::Own => self.feeds.extend(&self.copy.store),
+            Source::Own => self.feeds.extend_backfill(&self.copy.store),
         }
 
         if let Some(journal) = &mut context.journal {
@@ -339,7 +339,7 @@ impl ReplicatedCopy {
         feeds.begin(context, to);
         feeds.send(context, name, Change::Reset);
         if copy.is_empty() {
-            return feeds.complete(context, name);
+            return feeds.complete_backfill(context, name);
         }
 
         feeds.fill_from(Reader::new());
@@ -350,13 +350,13 @@ impl ReplicatedCopy {
 
     /// Sends the next pieces of the backfill, as far as the window admits.
     pub(super) fn fill_replica(&mut self, context: &mut Context) {
-        self.feeds.fill(context, &self.name, &self.copy);
+        self.feeds.send_backfill(context, &self.name, &self.copy);
     }
 
     /// Ends the replica's backfill without sending the rest. Called after a complete hand-off, when
     /// the next owner has all the data.
     pub(super) fn end_backfill(&mut self, context: &mut Context) {
-        self.feeds.complete(context, &self.name);
+        self.feeds.complete_backfill(context, &self.name);
     }
 
     /// The tasks whose bodies `node` already has, or `None` if that node does not have the current

@@ -72,7 +72,7 @@ impl<'a> Retry<'a> {
 
     /// Chooses the free worker that gets the task now, or `None` if the task must wait. Among
     /// workers that have all failed the task, it prefers the worker that did so longest ago.
-    pub(super) fn choose(&self, workers: &WorkerPool, load: Load) -> Option<WorkerId> {
+    pub(super) fn choose_worker(&self, workers: &WorkerPool, load: Load) -> Option<WorkerId> {
         let mut chosen = None;
         for (id, worker) in workers.free() {
             let tried_index = self.tried.iter().position(|it| *it == id);

@@ -47,7 +47,7 @@ impl Sticky {
     /// Adds lanes of the queue to those that are searched for a deliverable message: the lanes
     /// whose messages have `changed`, and the lanes whose workers have changed, for example by
     /// freeing credit.
-    pub(super) fn reopen(&mut self, changed: BTreeSet<Lane>, workers: &mut WorkerPool) {
+    pub(super) fn reopen_lanes(&mut self, changed: BTreeSet<Lane>, workers: &mut WorkerPool) {
         if self.pool_version != workers.version() {
             self.pool_version = workers.version();
             self.chosen = Default::default();
@@ -90,10 +90,13 @@ impl Sticky {
                 .or(self.open.first())?;
             let next = match lane {
                 _ if store.in_lane(lane).next().is_none() => None,
-                Lane::Redelivered => redelivered(store, topics, workers, attempts),
-                Lane::Idle(bucket) => {
-                    first_for(store, workers, lane, self.choose(workers, bucket)?)
-                }
+                Lane::Redelivered => next_redelivery(store, topics, workers, attempts),
+                Lane::Idle(bucket) => first_for(
+                    store,
+                    workers,
+                    lane,
+                    self.worker_for_bucket(workers, bucket)?,
+                ),
                 Lane::Held(holder) if is_serial(workers, holder) => None,
                 Lane::Held(holder) => first_for(store, workers, lane, holder),
             };
@@ -110,7 +113,7 @@ impl Sticky {
 
     /// Chooses the worker for the topics that hash to `bucket`, by rendezvous hashing. The choice
     /// applies only to topics that have no message in flight.
-    fn choose(&mut self, workers: &WorkerPool, bucket: Bucket) -> Option<WorkerId> {
+    fn worker_for_bucket(&mut self, workers: &WorkerPool, bucket: Bucket) -> Option<WorkerId> {
         if let Some(worker_id) = self.chosen.get(&bucket) {
             return Some(*worker_id);
         }
@@ -139,7 +142,7 @@ fn first_for(
 /// Finds the first message that can be redelivered now, and its worker. While a worker has other
 /// messages of the same topic, only that worker may get the message. If it is unsuitable for the
 /// retry, the message waits until those other messages are finished.
-fn redelivered(
+fn next_redelivery(
     store: &Store,
     topics: &Topics,
     workers: &mut WorkerPool,
@@ -153,7 +156,7 @@ fn redelivered(
         }
         let retry = Retry::new(store, task, workers, attempts).only_at(holder);
         let load = Load::of(store, id);
-        let chosen = retry.choose(workers, load);
+        let chosen = retry.choose_worker(workers, load);
         if chosen.is_none() && load.is_suspect {
             retry.drain_one(workers);
         }

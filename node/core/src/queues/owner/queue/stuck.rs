@@ -67,7 +67,7 @@ pub struct FailingTask {
 pub(super) struct OldestJobs(BTreeMap<WorkerId, (TaskId, Awake)>);
 
 impl OldestJobs {
-    /// Runs whenever the queue is checked.
+    /// Updates the oldest task of each worker. Runs whenever the queue is checked.
     pub(super) fn review(&mut self, consumers: &Consumers, now: Awake) {
         self.0.retain(|worker, (id, _)| consumers.has(worker, *id));
         for worker in consumers.ids() {
@@ -81,6 +81,7 @@ impl OldestJobs {
 }
 
 impl OwnedQueue {
+    /// The job that has run longest among each worker's oldest, and whether it is overdue.
     pub(in crate::queues::owner) fn longest_job(&self, context: &Context) -> Option<LongestJob> {
         // A task that has timed out counts only while its worker shows no sign of life, or can get
         // no other task because of it.

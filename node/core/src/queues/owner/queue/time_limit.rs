@@ -8,7 +8,10 @@ use crate::queues::copy::{State, Store};
 use crate::wire::queues::{Attempts, Job, Message, Note, ReportedTask, TaskId};
 
 /// The jobs that have exceeded the `time-limit` of their queue, and their workers.
-pub(super) fn exceeded(context: &Context, copy: &ReplicatedCopy) -> Vec<(ReportedTask, WorkerId)> {
+pub(super) fn overdue_jobs(
+    context: &Context,
+    copy: &ReplicatedCopy,
+) -> Vec<(ReportedTask, WorkerId)> {
     let limit = context.rule(copy.name()).jobs.time_limit;
     let Some(limit) = limit.filter(|_| context.owns(copy.name())) else {
         return Vec::new();

@@ -201,6 +201,8 @@ impl Transfer {
         }
     }
 
+    /// Sends the next piece to the next owner. The piece takes room in the send window until it is
+    /// acked.
     fn send_piece(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         let start = self.pieces.place();
         let seq = context.next_seq();
@@ -222,7 +224,7 @@ impl Transfer {
 
         let permit = context
             .windows
-            .take(Route::Owner(self.to), read.weight, now);
+            .reserve_room(Route::Owner(self.to), read.weight, now);
         self.unacked.insert(
             PieceSeq(seq),
             UnackedPiece {
@@ -362,7 +364,9 @@ impl Transfer {
         assert!(!context.owns(copy.name()), "an owner forgets no task");
         invariant("tasks stay until all pieces are acked", || self.is_acked());
         let reader = self.pieces.reader();
-        let tasks = reader.behind(copy.store()).take(context.steps.allowance());
+        let tasks = reader
+            .read_tasks(copy.store())
+            .take(context.steps.allowance());
         let tasks = Vec::from_iter(tasks);
         let before = copy.store().amount();
         context.steps.spend(tasks.len());
@@ -380,6 +384,6 @@ impl Transfer {
             copy.change(context, Change::HandedOff(tasks));
         }
         self.acked = self.acked.less(before.less(copy.store().amount()));
-        reader.behind(copy.store()).next().is_none()
+        reader.read_tasks(copy.store()).next().is_none()
     }
 }

@@ -127,7 +127,7 @@ impl Worker {
     }
 
     pub(super) fn give(&mut self, id: TaskId, number: DeliverySeq, load: Load) {
-        self.end(id);
+        self.remove_task(id);
         self.bytes += load.bytes;
         self.suspects += usize::from(load.is_suspect);
         self.is_draining = false;
@@ -135,7 +135,7 @@ impl Worker {
     }
 
     /// Removes a task from the worker, which frees its credit.
-    pub(super) fn end(&mut self, id: TaskId) {
+    pub(super) fn remove_task(&mut self, id: TaskId) {
         if let Some((_, load)) = self.tasks.remove(&id) {
             if !self.marks.is_empty() {
                 self.marks.remove(&id);
@@ -448,8 +448,8 @@ mod tests {
         let all = [1, 2, 1, 2, 2].map(Some);
         assert_eq!(picked(&mut pool, &[1; 5]), all);
         assert_eq!(pool.choose(load(1)), None);
-        pool.change(&worker(2), |it| it.end(task(2)));
-        pool.change(&worker(1), |it| it.end(task(1)));
+        pool.change(&worker(2), |it| it.remove_task(task(2)));
+        pool.change(&worker(1), |it| it.remove_task(task(1)));
         assert_eq!(picked(&mut pool, &[1; 3]), [Some(1), Some(2), None]);
     }
 

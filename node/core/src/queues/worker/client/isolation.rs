@@ -75,7 +75,11 @@ impl Isolation {
 
     /// Marks the tasks that are held back from the worker as redelivered, if `is_in_doubt` returns
     /// true for the queue owner that sent them.
-    pub(super) fn mark(&mut self, tasks: &mut Tasks, is_in_doubt: impl Fn(Instance) -> bool) {
+    pub(super) fn mark_redelivered(
+        &mut self,
+        tasks: &mut Tasks,
+        is_in_doubt: impl Fn(Instance) -> bool,
+    ) {
         for (task, _) in self
             .held
             .iter_mut()
@@ -132,7 +136,7 @@ impl Isolation {
     /// workers. Tasks that have waited too long go back to their queues' owners. The worker is then
     /// restricted to the suspect's queue until the suspect has ended. Returns whether that
     /// restriction has changed.
-    pub(super) fn review(
+    pub(super) fn limit_waiting(
         &mut self,
         context: &mut Context,
         client: ClientId,

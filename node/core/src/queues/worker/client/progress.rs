@@ -58,7 +58,7 @@ impl Progress {
         tasks: &mut Tasks,
         credits: &Credits,
     ) {
-        let queues = self.restart(tasks, context.now);
+        let queues = self.restart_timeouts(tasks, context.now);
         let intervals = credits
             .queues()
             .chain(queues.keys())
@@ -71,7 +71,7 @@ impl Progress {
 
     /// Restarts the timeout of the earliest task that the worker has reported on since the last
     /// call, and of all tasks that arrived after it. Returns these tasks by queue.
-    fn restart(&mut self, tasks: &mut Tasks, now: Time) -> BTreeMap<Bytes, Restarted> {
+    fn restart_timeouts(&mut self, tasks: &mut Tasks, now: Time) -> BTreeMap<Bytes, Restarted> {
         let mut queues: BTreeMap<Bytes, Restarted> = BTreeMap::new();
         let Some(since) = self.since.take() else {
             return queues;
