@@ -92,7 +92,7 @@ impl Client {
     ) -> Result<u64> {
         let question = match &options.0 {
             Identity::Key(key) => {
-                self.keyed("$zmesh.publish-keyed", key, (topic.as_ref(), body))?
+                self.keyed_question("$zmesh.publish-keyed", key, (topic.as_ref(), body))?
             }
             identity => self.question("$zmesh.publish", identity, topic.as_ref(), body),
         };
@@ -115,7 +115,8 @@ impl Client {
         let question = match &options.identity {
             Identity::Key(key) => {
                 let rest = (queue.as_ref(), delay.as_deref().unwrap_or("0"), body);
-                self.keyed("$zmesh.push-keyed", key, rest)?.for_queue_at(3)
+                self.keyed_question("$zmesh.push-keyed", key, rest)?
+                    .for_queue_at(3)
             }
             identity => {
                 let command = match options.after {
@@ -143,8 +144,8 @@ impl Client {
         let no_key = "";
         let rest = (queue, delay, body);
         let question = match &options.identity {
-            Identity::Key(key) => self.keyed(COMMAND, key, rest)?,
-            identity => self.named(COMMAND, identity, queue, (no_key, rest)),
+            Identity::Key(key) => self.keyed_question(COMMAND, key, rest)?,
+            identity => self.named_question(COMMAND, identity, queue, (no_key, rest)),
         };
         let question = question.for_queue_at(3).needing("the id of a task");
         let ack = self.send_acked(question).await?;
@@ -164,11 +165,11 @@ impl Client {
         name: &[u8],
         rest: impl Body,
     ) -> Question {
-        self.named(command, identity, name, (name, rest))
+        self.named_question(command, identity, name, (name, rest))
     }
 
     /// Builds a command for the topic or queue `name`. The `frames` follow the message id.
-    fn named(
+    fn named_question(
         &self,
         command: &str,
         identity: &Identity,
@@ -189,7 +190,7 @@ impl Client {
         Question::with_id(command, id, frames)
     }
 
-    fn keyed(&self, command: &str, key: &[u8], rest: impl Body) -> Result<Question> {
+    fn keyed_question(&self, command: &str, key: &[u8], rest: impl Body) -> Result<Question> {
         if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
             let text = format!("an idempotency key has 1 to 255 bytes, not {}", key.len());
             return Err(ErrorKind::BadRequest.because(text));

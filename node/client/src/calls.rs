@@ -45,9 +45,9 @@ impl Client {
     pub async fn call(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Frames> {
         // Without the loop of `ask`, the future is much smaller, and the request needs no clone.
         let link = self.session.lane(Lane::Calls);
-        let mut answers = Answers::to(self.request(service.as_ref(), body)?, link)?;
+        let mut answers = Answers::submit(self.request(service.as_ref(), body)?, link)?;
         let reply = tokio::time::timeout(self.timeout, answers.next()).await;
-        reply.unwrap_or_else(|_| Err(link.lock().timeout(self.timeout)))
+        reply.unwrap_or_else(|_| Err(link.lock().timeout_error(self.timeout)))
     }
 
     /// Like [`Self::call`], but repeats the request after a lost node or worker, `no_worker`,
@@ -86,7 +86,7 @@ impl Client {
     /// Sends a request to every worker of a service.
     pub fn call_all(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Replies> {
         let question = Question::request_to_all(("$zmesh.request-all", "", service.as_ref(), body));
-        let answers = Answers::to(question, self.session.lane(Lane::Calls))?;
+        let answers = Answers::submit(question, self.session.lane(Lane::Calls))?;
         Ok(Replies {
             series: Series::new(answers, self.timeout),
             asked: None,

@@ -87,6 +87,7 @@ impl Client {
         Options::new(nodes).connect().await
     }
 
+    /// Creates a client with a new session. Connections are opened later, when they are needed.
     pub(crate) fn new(
         nodes: Nodes,
         name: String,

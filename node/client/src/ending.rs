@@ -76,7 +76,7 @@ impl Session {
             return Ok(());
         };
         let open = || self.ending.open_sends.load(SeqCst);
-        let all_acked = link.until(|it| it.protocol.has_only_acks(open()).then_some(()));
+        let all_acked = link.wait_until(|it| it.protocol.has_only_acks(open()).then_some(()));
         let is_late = timeout(time, all_acked).await.is_err();
 
         let unacked = open().saturating_sub(link.lock().protocol.count_acks());

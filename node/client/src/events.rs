@@ -68,6 +68,7 @@ impl Observer {
         Self(Some(Arc::new(observer)))
     }
 
+    /// Logs the event, unless its source has done so, and passes it to the observer, if any.
     pub(crate) fn emit(&self, event: Event) {
         match &event {
             Event::Connected(node) => tracing::debug!(node, "connected"),

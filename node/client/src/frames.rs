@@ -30,7 +30,7 @@ pub struct Encoder<'a> {
 
 impl Encoder<'_> {
     #[inline]
-    fn frame(&mut self, frame: &[u8]) {
+    fn put_frame(&mut self, frame: &[u8]) {
         self.last = self.end;
         self.end += header_bytes(frame.len()) + frame.len();
         self.count += 1;
@@ -234,47 +234,47 @@ impl From<Frames> for Message {
 impl Body for str {
     #[inline]
     fn put(&self, encoder: &mut Encoder<'_>) {
-        encoder.frame(self.as_ref());
+        encoder.put_frame(self.as_ref());
     }
 }
 
 impl Body for String {
     #[inline]
     fn put(&self, encoder: &mut Encoder<'_>) {
-        encoder.frame(self.as_ref());
+        encoder.put_frame(self.as_ref());
     }
 }
 
 impl Body for [u8] {
     #[inline]
     fn put(&self, encoder: &mut Encoder<'_>) {
-        encoder.frame(self.as_ref());
+        encoder.put_frame(self.as_ref());
     }
 }
 
 impl Body for Vec<u8> {
     #[inline]
     fn put(&self, encoder: &mut Encoder<'_>) {
-        encoder.frame(self.as_ref());
+        encoder.put_frame(self.as_ref());
     }
 }
 
 impl Body for Bytes {
     #[inline]
     fn put(&self, encoder: &mut Encoder<'_>) {
-        encoder.frame(self.as_ref());
+        encoder.put_frame(self.as_ref());
     }
 }
 
 impl Body for BytesMut {
     fn put(&self, encoder: &mut Encoder<'_>) {
-        encoder.frame(self.as_ref());
+        encoder.put_frame(self.as_ref());
     }
 }
 
 impl<const N: usize> Body for [u8; N] {
     fn put(&self, encoder: &mut Encoder<'_>) {
-        encoder.frame(self.as_ref());
+        encoder.put_frame(self.as_ref());
     }
 }
 

@@ -66,7 +66,7 @@ impl Client {
         let running = self.session.begin_worker();
         let worker = Worker::open(self, &source.into(), concurrency, Affinity::Serial)?;
         let begin = |(task, ack): (Task, Ack)| {
-            let job = guarded(catch(|| handler(task)));
+            let job = guarded(catch_panic(|| handler(task)));
             SCOPE.scope(self.scope(None), async move {
                 let outcome = tokio::select! {
                     biased;
@@ -118,7 +118,7 @@ impl Client {
         let begin = |(request, reply): (Frames, Reply)| {
             let scope = self.scope(reply.deadline());
             let limit = scope.deadline.filter(|_| self.cancels_at_deadline);
-            let job = guarded(SCOPE.sync_scope(scope, || catch(|| handler(request))));
+            let job = guarded(SCOPE.sync_scope(scope, || catch_panic(|| handler(request))));
             SCOPE.scope(scope, async move {
                 let outcome = match limit {
                     Some(limit) => timeout_at(limit.into(), job).await,
@@ -142,6 +142,9 @@ impl Client {
         result.and(server.close().await)
     }
 
+    /// Runs up to `concurrency` jobs at a time, each in its own task, until `receive` ends and all
+    /// jobs have finished. If the grace period ends first, abandons the remaining jobs, and fails
+    /// if there were any.
     async fn run<J, R, F>(
         &self,
         link: &Link<Jobs>,
@@ -209,12 +212,13 @@ async fn guarded<T, E: Into<Failure>>(
 ) -> Result<T, Failure> {
     let mut job = pin!(job?);
     let step = |context: &mut Context<'_>| -> Poll<Result<T, Failure>> {
-        catch(|| job.as_mut().poll(context).map_err(Into::into))?
+        catch_panic(|| job.as_mut().poll(context).map_err(Into::into))?
     };
     poll_fn(step).await
 }
 
-fn catch<T>(step: impl FnOnce() -> T) -> Result<T, Failure> {
+/// Runs `step`, and turns a panic into a failure.
+fn catch_panic<T>(step: impl FnOnce() -> T) -> Result<T, Failure> {
     catch_unwind(AssertUnwindSafe(step)).map_err(|panic| {
         let text = panic
             .downcast_ref::<String>()

@@ -58,7 +58,7 @@ pub(crate) struct Registration {
 
 impl Registration {
     /// The optional frame that follows the credit in a registration message.
-    fn option(&self, outbox: &Outbox) -> Option<&'static str> {
+    fn option_frame(&self, outbox: &Outbox) -> Option<&'static str> {
         let features = outbox.features();
         match self.affinity {
             Affinity::None => (self.is_service && features.has_deadlines).then_some(DEADLINES),
@@ -128,6 +128,8 @@ pub(crate) struct Jobs {
 }
 
 impl Jobs {
+    /// Opens a worker's link, which connects in the background. Fails if the credit is out of
+    /// range.
     pub(crate) fn open(client: &Client, registration: Registration) -> Result<Arc<Link<Self>>> {
         let credit = registration.credit;
         if !(1..=MAX_CREDIT).contains(&credit) {
@@ -165,7 +167,7 @@ impl Jobs {
     }
 
     fn is_expired(&self, job: &Job) -> bool {
-        match self.held.get(unmarked(&job.id)) {
+        match self.held.get(strip_redelivery_mark(&job.id)) {
             // The entry may belong to a later run of the same task.
             Some(held) => held.number != job.number,
             None => true,
@@ -217,7 +219,7 @@ impl Jobs {
         self.channel(connection).outcomes.push(outcome);
     }
 
-    fn receive(&mut self, mut message: Frames, connection: u64) {
+    fn handle_message(&mut self, mut message: Frames, connection: u64) {
         match message.at(0) {
             ERROR if message.at(1) == b"time_limit" => self.expire(message.at(3)),
             ERROR => self.handle_error(Error::of(&message), connection),
@@ -243,13 +245,15 @@ impl Jobs {
         }
     }
 
+    /// Queues a delivered job. If the worker already holds the job, only updates its id and its
+    /// connection.
     fn accept(&mut self, mut id: Bytes, body: Frames, connection: u64) {
         let deadline = if self.registration.is_service {
             take_deadline(&mut id)
         } else {
             None
         };
-        let key = id.slice_ref(unmarked(&id));
+        let key = id.slice_ref(strip_redelivery_mark(&id));
         if let Some(held) = self.held.get_mut(&key) {
             held.id = id;
             held.connection = connection;
@@ -284,9 +288,9 @@ impl Jobs {
     }
 
     fn expire(&mut self, id: &[u8]) {
-        let held = self.held.get(unmarked(id));
+        let held = self.held.get(strip_redelivery_mark(id));
         if held.is_some_and(|it| it.has_begun && it.id == id) {
-            self.held.remove(unmarked(id));
+            self.held.remove(strip_redelivery_mark(id));
             self.expiries.notify_waiters();
         }
     }
@@ -324,7 +328,7 @@ impl Jobs {
 
     /// Registers the worker. For tasks, a registration also signals room, so a full worker sends
     /// none.
-    fn join(&mut self, outbox: &mut Outbox) {
+    fn send_registration(&mut self, outbox: &mut Outbox) {
         let registration = &self.registration;
         let credit = self.free_credit();
         let has_room = self.waiting.len() + self.running < registration.credit;
@@ -334,7 +338,7 @@ impl Jobs {
         if (has_room || is_needed) && !self.is_stopping() {
             let is_first = self.current.membership == Membership::Unknown;
             self.current.membership = Membership::Joined { credit };
-            let terms = (credit.to_string(), registration.option(outbox));
+            let terms = (credit.to_string(), registration.option_frame(outbox));
             let mut joining = registration.joining.iter();
             if let Some(error) = joining.find_map(|it| outbox.send(&(it, &terms)).err()) {
                 self.handle_error(error, outbox.number());
@@ -407,7 +411,7 @@ impl Protocol for Jobs {
     fn handle_batch(&mut self, batch: Batch) {
         let connection = batch.connection();
         for message in batch.detached() {
-            self.receive(message, connection);
+            self.handle_message(message, connection);
         }
     }
 
@@ -419,7 +423,7 @@ impl Protocol for Jobs {
             self.report_progress(outbox);
             // Register again every second, because a node forgets a worker that was paused.
             if self.ticks == 0 {
-                self.join(outbox);
+                self.send_registration(outbox);
             }
         }
     }
@@ -428,7 +432,9 @@ impl Protocol for Jobs {
         let mut channel = self.take_current();
         channel.is_cut_off = outbox.notice() == Notice::Unreachable;
         if channel.is_cut_off {
-            self.current.outcomes.repeat(&mut channel.outcomes);
+            self.current
+                .outcomes
+                .resend_recent_acks(&mut channel.outcomes);
         }
         self.retired.push(channel);
     }
@@ -478,8 +484,12 @@ impl Protocol for Jobs {
         }
         self.send_outcomes(outbox);
         match self.current.membership {
-            Membership::Unknown if !self.current.outcomes.has_unsent() => self.join(outbox),
-            Membership::Joined { credit } if credit < self.free_credit() => self.join(outbox),
+            Membership::Unknown if !self.current.outcomes.has_unsent() => {
+                self.send_registration(outbox)
+            }
+            Membership::Joined { credit } if credit < self.free_credit() => {
+                self.send_registration(outbox)
+            }
             _ => {}
         }
         self.report_registration(outbox);
@@ -505,7 +515,7 @@ impl Protocol for Jobs {
 }
 
 /// An id without its redelivery mark.
-pub(crate) fn unmarked(id: &[u8]) -> &[u8] {
+pub(crate) fn strip_redelivery_mark(id: &[u8]) -> &[u8] {
     // Most ids have no mark, and `contains` searches much faster than `split`.
     if id.contains(&b'.') {
         id.split(|it| *it == b'.').next().unwrap_or(id)

@@ -192,7 +192,7 @@ impl<P: Protocol> State<P> {
     }
 
     /// Whether no message is on its way to a node. Otherwise, asks for a receipt.
-    pub(crate) fn settle(&mut self) -> bool {
+    pub(crate) fn confirm_all(&mut self) -> bool {
         // Do not stop at the first unconfirmed connection, because `confirm` asks for the receipt.
         let mut is_read = true;
         for outbox in self.outboxes() {
@@ -202,7 +202,8 @@ impl<P: Protocol> State<P> {
         is_read && !self.is_in_doubt && !self.has_unsent()
     }
 
-    pub(crate) fn timeout(&self, time: Duration) -> Error {
+    /// The error for an operation that has timed out after `time`. Its text names the likely cause.
+    pub(crate) fn timeout_error(&self, time: Duration) -> Error {
         if let Some(reason) = self.unreachable_reason() {
             return ErrorKind::Timeout.because(format!("no answer within {time:?}: {reason}"));
         }
@@ -288,6 +289,7 @@ impl<P> Shared<P> {
 pub(crate) struct Link<P: Protocol>(Arc<Shared<P>>);
 
 impl<P: Protocol> Link<P> {
+    /// Spawns the link's driver, which connects in the background.
     pub(crate) fn open(dialer: Dialer, protocol: P) -> Self {
         let state = Mutex::new(State {
             protocol,
@@ -311,7 +313,10 @@ impl<P: Protocol> Link<P> {
     }
 
     /// Waits until `attempt` returns something.
-    pub(crate) async fn until<T>(&self, mut attempt: impl FnMut(&mut State<P>) -> Option<T>) -> T {
+    pub(crate) async fn wait_until<T>(
+        &self,
+        mut attempt: impl FnMut(&mut State<P>) -> Option<T>,
+    ) -> T {
         loop {
             let changed = self.0.changed.notified();
             if let Some(result) = attempt(&mut self.lock()) {
@@ -321,7 +326,7 @@ impl<P: Protocol> Link<P> {
         }
     }
 
-    /// Like [`Self::until`], for one caller at a time.
+    /// Like [`Self::wait_until`], for one caller at a time.
     pub(crate) fn poll_until<T>(
         &self,
         context: &Context<'_>,
@@ -333,29 +338,30 @@ impl<P: Protocol> Link<P> {
         result.map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// Like [`Self::until`], but fails after `time`, or as soon as waiting cannot help.
-    pub(crate) async fn within<T>(
+    /// Like [`Self::wait_until`], but fails after `time`, or as soon as waiting cannot help.
+    pub(crate) async fn wait_with_timeout<T>(
         &self,
         time: Duration,
         mut attempt: impl FnMut(&mut State<P>) -> Option<Result<T>>,
     ) -> Result<T> {
-        let until = pin!(self.until(|state| match attempt(state) {
+        let until = pin!(self.wait_until(|state| match attempt(state) {
             Some(result) => Some(result),
             None => state.check().err().map(Err),
         }));
         let result = tokio::time::timeout(time, until).await;
-        result.unwrap_or_else(|_| Err(self.lock().timeout(time)))
+        result.unwrap_or_else(|_| Err(self.lock().timeout_error(time)))
     }
 
     pub(crate) async fn connected(&self, time: Duration) -> Result<()> {
-        self.within(time, |it| it.node().map(|_| Ok(()))).await
+        self.wait_with_timeout(time, |it| it.node().map(|_| Ok(())))
+            .await
     }
 
     /// Waits until the messages sent so far are read by a node, or lost. Later messages do not
     /// extend the wait.
     pub(crate) async fn flush(&self, time: Duration) -> Result<()> {
         let mut goals = BTreeMap::new();
-        self.within(time, |state| {
+        self.wait_with_timeout(time, |state| {
             if state.is_in_doubt || state.has_unsent() {
                 return None;
             }

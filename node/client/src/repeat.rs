@@ -27,7 +27,7 @@ impl Client {
         retried: &[ErrorKind],
     ) -> Result<Frames> {
         let link = self.session.lane(lane);
-        let attempt = || async { Answers::to(question.clone(), link)?.next().await };
+        let attempt = || async { Answers::submit(question.clone(), link)?.next().await };
         self.repeat(link, &question, retried, attempt).await
     }
 
@@ -60,12 +60,12 @@ impl Client {
         };
 
         let result = tokio::time::timeout(self.timeout, attempts).await;
-        result.unwrap_or_else(|_| Err(explain(&link.lock(), question, last, self.timeout)))
+        result.unwrap_or_else(|_| Err(timeout_error(&link.lock(), question, last, self.timeout)))
     }
 }
 
 /// Says why an operation has not succeeded in time. `last` is the error of an earlier attempt.
-fn explain(
+fn timeout_error(
     link: &State<Requests>,
     question: &Question,
     last: Option<Error>,
@@ -78,6 +78,6 @@ fn explain(
             "{node} has not acked the task within {time:?}: is the queue full? `zmesh queues` \
              shows it"
         )),
-        _ => link.timeout(time),
+        _ => link.timeout_error(time),
     }
 }

@@ -55,7 +55,7 @@ impl Schedule {
     }
 
     /// Called when an attempt is finished. Releases a push that was waiting behind it.
-    fn end(&mut self, number: u64, question: &Question, outcome: Outcome) {
+    fn finish_attempt(&mut self, number: u64, question: &Question, outcome: Outcome) {
         self.handover.remove(&number);
         if let Some(window) = question.queue().and_then(|it| self.windows.get_mut(it)) {
             window.remove(number);
@@ -151,16 +151,16 @@ impl Requests {
         }
         self.schedule.unsent.remove(&number);
         self.schedule
-            .end(number, &attempt.question, Outcome::Failed);
+            .finish_attempt(number, &attempt.question, Outcome::Failed);
         Some(attempt)
     }
 
-    fn receive(&mut self, message: Frames, connection: u64) {
+    fn handle_message(&mut self, message: Frames, connection: u64) {
         if let &[0, a, b, c, d] = message.at(0) {
             // A proxy address holds only the low 32 bits of the attempt's number.
             let age = (self.count as u32).wrapping_sub(u32::from_be_bytes([a, b, c, d]));
             let number = self.count.wrapping_sub(age.into());
-            return self.answer(number, message.skip(1), connection);
+            return self.handle_answer(number, message.skip(1), connection);
         }
 
         let id = message.at(if message.at(0) == ERROR { 3 } else { 1 });
@@ -173,9 +173,9 @@ impl Requests {
         for (number, attempt) in &mut self.attempts {
             let is_unknown = error.unknown_command() == Some(attempt.question.message.at(0));
             if is_unknown && attempt.connection == Some(connection) {
-                attempt.answer(Err(error.clone()));
+                attempt.push_answer(Err(error.clone()));
                 self.schedule
-                    .end(*number, &attempt.question, Outcome::Failed);
+                    .finish_attempt(*number, &attempt.question, Outcome::Failed);
             }
         }
     }
@@ -185,12 +185,14 @@ impl Requests {
         while let Some(&(found, number)) = self.ids.range((id, first)..).next()
             && found == id
         {
-            self.answer(number, message.clone(), connection);
+            self.handle_answer(number, message.clone(), connection);
             first = number + 1;
         }
     }
 
-    fn answer(&mut self, number: u64, message: Frames, connection: u64) {
+    /// Passes an answer to attempt `number`, unless the attempt has moved to another connection.
+    /// After some `busy` errors, the attempt is scheduled again instead.
+    fn handle_answer(&mut self, number: u64, message: Frames, connection: u64) {
         let attempt = self.attempts.get_mut(&number);
         let Some(attempt) = attempt.filter(|it| it.connection == Some(connection)) else {
             return;
@@ -223,8 +225,9 @@ impl Requests {
             (Ok(message), Outcome::Succeeded)
         };
         self.unread = self.unread.map(|it| it + size(&answer));
-        attempt.answer(answer);
-        self.schedule.end(number, &attempt.question, outcome);
+        attempt.push_answer(answer);
+        self.schedule
+            .finish_attempt(number, &attempt.question, outcome);
     }
 
     /// Resends the unanswered messages of retired connections, except requests.
@@ -269,7 +272,7 @@ impl Protocol for Requests {
     fn handle_batch(&mut self, batch: Batch) {
         let connection = batch.connection();
         for message in batch.detached() {
-            self.receive(message, connection);
+            self.handle_message(message, connection);
         }
     }
 
@@ -323,7 +326,7 @@ impl Protocol for Requests {
             if !attempt.is_answered && (loss.is_closed || attempt.question.id().is_some()) {
                 self.schedule.resend(*number, attempt)
             } else {
-                attempt.answer(Err(loss.error.clone()))
+                attempt.push_answer(Err(loss.error.clone()))
             }
         }
     }
@@ -331,7 +334,7 @@ impl Protocol for Requests {
     fn handle_failure(&mut self, error: &Error) {
         self.schedule = Schedule::default();
         for attempt in self.attempts.values_mut() {
-            attempt.answer(Err(error.clone()));
+            attempt.push_answer(Err(error.clone()));
         }
     }
 
@@ -367,7 +370,7 @@ impl Protocol for Requests {
 
             match sent {
                 Ok(()) => attempt.connection = Some(outbox.number()),
-                Err(error) => attempt.answer(Err(error)),
+                Err(error) => attempt.push_answer(Err(error)),
             }
         }
         outbox.write_half_of(self.attempts.len());
@@ -400,9 +403,9 @@ mod tests {
         for attempt in requests.attempts.values_mut() {
             attempt.connection = Some(1);
         }
-        requests.receive(Frames::new((b"\0\0\0\0\0", "second")), 1);
-        requests.receive(Frames::new((b"\0\xff\xff\xff\xff", "first")), 1);
-        requests.receive(Frames::new(("ack", "a")), 1);
+        requests.handle_message(Frames::new((b"\0\0\0\0\0", "second")), 1);
+        requests.handle_message(Frames::new((b"\0\xff\xff\xff\xff", "first")), 1);
+        requests.handle_message(Frames::new(("ack", "a")), 1);
         let answers = numbers.map(|number| {
             let answer = requests.poll_answer(number, &Context::from_waker(Waker::noop()));
             requests.remove(number);

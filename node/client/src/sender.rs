@@ -63,9 +63,10 @@ impl Protocol for Unacked {
 }
 
 impl State<Unacked> {
-    /// Returns `None` if the message must wait.
+    /// Sends the message if the connection has room and nothing is buffered, or else buffers it.
+    /// Returns `None` if there is no buffer, so that the caller must wait.
     #[inline]
-    fn offer(&mut self, message: &impl Body) -> Option<Result<()>> {
+    fn try_send_or_buffer(&mut self, message: &impl Body) -> Option<Result<()>> {
         match &mut self.outbox {
             Some(outbox) if outbox.has_room() && self.protocol.buffer.is_empty() => {
                 Some(outbox.send(message))
@@ -93,7 +94,7 @@ impl State<Unacked> {
 
 impl Link<Unacked> {
     async fn send(&self, message: impl Body, time: Duration) -> Result<()> {
-        let attempt = |state: &mut State<Unacked>| state.offer(&message);
+        let attempt = |state: &mut State<Unacked>| state.try_send_or_buffer(&message);
         {
             let mut state = self.lock();
             let sent = state.outbox.as_ref().map_or(0, |it| it.sent());
@@ -109,7 +110,7 @@ impl Link<Unacked> {
             return result;
         }
         // The box keeps the future of each message small.
-        Box::pin(self.within(time, attempt)).await
+        Box::pin(self.wait_with_timeout(time, attempt)).await
     }
 
     async fn confirm(&self, time: Duration) -> Result<()> {
@@ -146,15 +147,15 @@ impl Client {
 
     /// Opens a connection that publishes on one topic without acks. Fails without the permission.
     pub async fn publisher(&self, topic: impl AsRef<[u8]>) -> Result<Sender> {
-        self.sender("PUB", TOPIC, topic.as_ref()).await
+        self.open_sender("PUB", TOPIC, topic.as_ref()).await
     }
 
     /// Opens a connection that pushes to one queue without acks. Fails without the permission.
     pub async fn pusher(&self, queue: impl AsRef<[u8]>) -> Result<Sender> {
-        self.sender("PUSH", QUEUE, queue.as_ref()).await
+        self.open_sender("PUSH", QUEUE, queue.as_ref()).await
     }
 
-    async fn sender(
+    async fn open_sender(
         &self,
         socket: &'static str,
         kind: &'static str,

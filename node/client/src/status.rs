@@ -140,6 +140,7 @@ enum Notification {
 }
 
 impl Health {
+    /// Starts in the state `Disconnected`, until a node accepts the client.
     pub(crate) fn new(observer: Observer) -> Self {
         let inner = Mutex::new(HealthState {
             reports: BTreeMap::new(),
@@ -191,7 +192,7 @@ impl Health {
 
     pub(crate) fn close(&self) {
         let status = Status::new(State::Closed, "the program has closed the client");
-        self.update(|inner| inner.change(status));
+        self.update(|inner| inner.set_status(status));
     }
 
     /// Logs the suppressed warning if a restarting node has stayed away too long.
@@ -246,12 +247,12 @@ impl HealthState {
     fn combine(&mut self) {
         let reports = self.reports.values();
         if let Some(best) = reports.max_by_key(|it| (it.is_informed, it.status.state.rank())) {
-            self.change(best.status.clone());
+            self.set_status(best.status.clone());
             self.write_log();
         }
     }
 
-    fn change(&mut self, status: Status) {
+    fn set_status(&mut self, status: Status) {
         if self.status.state == State::Closed {
             return;
         }
@@ -264,6 +265,8 @@ impl HealthState {
         self.status = status;
     }
 
+    /// Queues a log line for the current status, if it deserves one. An announced restart is logged
+    /// once, and the disconnection that follows is not.
     fn write_log(&mut self) {
         let is_restarting = self.restart != Restart::None;
         let should_log = match self.status.state {

@@ -159,7 +159,7 @@ impl Subscription {
         self.is_new_group
     }
 
-    async fn ready(&mut self, time: Duration) -> Result<()> {
+    async fn wait_until_ready(&mut self, time: Duration) -> Result<()> {
         let mut bytes = 0;
         let confirmed = poll_fn(|context| {
             while !self.is_ready && bytes < EARLY_BYTES {
@@ -175,7 +175,8 @@ impl Subscription {
         });
 
         let confirmed = timeout(time, confirmed).await;
-        confirmed.unwrap_or_else(|_| Err(self.terms.with_current(|it, _| it.timeout(time))))?;
+        confirmed
+            .unwrap_or_else(|_| Err(self.terms.with_current(|it, _| it.timeout_error(time))))?;
         self.terms.await_standbys().await;
         Ok(())
     }

@@ -52,7 +52,7 @@ impl Client {
     /// All kept messages of the topics with this prefix, one at a time and without a retry.
     pub fn kept(&self, prefix: impl AsRef<[u8]>) -> Result<Kept> {
         let link = Arc::new(Link::open(self.dialer("DEALER"), Requests::streaming()));
-        let answers = Answers::to(Question::get(("$zmesh.get", prefix.as_ref())), &link)?;
+        let answers = Answers::submit(Question::get(("$zmesh.get", prefix.as_ref())), &link)?;
         Ok(Kept(Series::new(answers, self.timeout)))
     }
 
@@ -68,7 +68,7 @@ impl Client {
         let link = self.session.lane(Lane::Gets);
         let attempt = || async {
             let _permit = self.session.gets.acquire_many(permits).await;
-            let mut answers = Answers::to(question.clone(), link)?;
+            let mut answers = Answers::submit(question.clone(), link)?;
             let mut values = Map::new();
             while let Some(message) = value(answers.next().await?) {
                 values.extend([topic_and_value(message)]);

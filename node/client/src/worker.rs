@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::jobs::{Affinity, DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration, unmarked};
+use crate::jobs::{
+    Affinity, DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration, strip_redelivery_mark,
+};
 use crate::link::{Link, Protocol};
 use crate::{Body, Client, Frames, Result};
 
@@ -126,8 +128,8 @@ impl Task {
         self.delivery
     }
 
-    fn of(marked: &[u8], body: Frames) -> Self {
-        let (id, mark) = marked.split_at(unmarked(marked).len());
+    fn from_marked_id(marked: &[u8], body: Frames) -> Self {
+        let (id, mark) = marked.split_at(strip_redelivery_mark(marked).len());
         let number = |mark| str::from_utf8(mark).ok()?.parse::<u32>().ok();
         let earlier = mark.get(1..).map_or(0, |it| number(it).unwrap_or(1));
         Self {
@@ -249,7 +251,7 @@ impl Worker {
     }
 
     fn hand_out(&self, job: Job, body: Frames) -> (Task, Ack) {
-        let task = Task::of(&job.id, body);
+        let task = Task::from_marked_id(&job.id, body);
         let link = Arc::clone(&self.0);
         let job = Some(job);
         (task, Ack { link, job })
@@ -263,7 +265,7 @@ impl Worker {
     /// Waits, without a timeout, until the acks so far have been handed to a connection.
     pub async fn sent(&self) {
         self.0
-            .until(|it| (!it.protocol.has_unsent() || it.has_ended()).then_some(()))
+            .wait_until(|it| (!it.protocol.has_unsent() || it.has_ended()).then_some(()))
             .await;
     }
 
@@ -322,7 +324,7 @@ impl Ack {
     /// Waits until the task has exceeded the `time-limit` of its queue.
     pub async fn expired(&self) {
         let job = self.job.as_ref().expect("only its end takes the job");
-        self.link.expiry(job).await;
+        self.link.wait_for_expiry(job).await;
     }
 
     fn finish(&mut self, outcome: impl FnOnce(&[u8]) -> Frames) {

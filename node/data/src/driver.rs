@@ -256,8 +256,13 @@ pub struct Handles {
 }
 
 impl Driver {
+    /// Creates the core and applies the settings to it. The caller spawns the tasks that drive it.
     pub(crate) fn new(config: &NodeConfig, handles: Handles, storage: Option<Storage>) -> Self {
-        let mut core = Core::new(handles.me.instance, settings::limits(config), Time::ZERO);
+        let mut core = Core::new(
+            handles.me.instance,
+            settings::core_limits(config),
+            Time::ZERO,
+        );
         core.handle(Input::Clock(crate::clock::wall()), Time::ZERO);
         settings::apply(config, &mut core, Time::ZERO);
         Self {

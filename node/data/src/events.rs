@@ -62,7 +62,7 @@ impl Events {
         }
 
         self.metrics.add(&EVENTS, &[kind.name()], 1);
-        self.remember(Event {
+        self.record_and_publish(Event {
             event: kind.name().into(),
             node: self.node.to_string(),
             seq: 0,
@@ -97,7 +97,7 @@ impl Events {
 
     /// Numbers an event, remembers it, and passes it to clients. All of this happens under one
     /// lock, so that the numbers, the list and the clients agree on the order.
-    fn remember(&self, mut event: Event) {
+    fn record_and_publish(&self, mut event: Event) {
         let mut latest = self.lock();
         latest.seq += 1;
         event.seq = latest.seq;

@@ -75,13 +75,13 @@ pub(crate) async fn accept(
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => return (stream, canonical(peer)),
-            Err(error) => recover(&error, port, metrics).await,
+            Err(error) => back_off_after_error(&error, port, metrics).await,
         }
     }
 }
 
 /// Waits until it makes sense to accept again.
-async fn recover(error: &io::Error, port: &'static str, metrics: &Metrics) {
+async fn back_off_after_error(error: &io::Error, port: &'static str, metrics: &Metrics) {
     // These errors mean that the client has disconnected before it was accepted. Windows reports
     // that as a reset.
     if !matches!(error.kind(), ConnectionAborted | ConnectionReset) {

@@ -82,6 +82,8 @@ impl Refusals {
         }
     }
 
+    /// Records a refusal, and keeps as many recent times of its kind as the threshold needs.
+    /// Ignores a replaced subscriber with a new name if there are too many names.
     pub fn note(&self, refusal: Refusal, now: Instant) {
         let (kind, detail) = match &refusal {
             Refusal::Closed(reason, _) => (0, reason.name()),

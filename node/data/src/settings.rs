@@ -191,7 +191,7 @@ impl NodeConfig {
     /// derived from the host's memory.
     #[doc(hidden)]
     pub fn digest(&self) -> u64 {
-        let Self { limits, queue, .. } = self.unfitted();
+        let Self { limits, queue, .. } = self.without_memory_limit();
         let queues = (queue, &self.queue_rules, &self.topic_rules);
         let mut services = self.service_rules.clone();
         let mut work_queues = self.work_queue_rules.clone();
@@ -300,6 +300,7 @@ impl NodeConfig {
         )
     }
 
+    /// Fails for the first limit or budget that is outside its allowed range.
     fn check_limits(&self) -> Result<(), ConfigError> {
         let limits = &self.limits;
         let message = (64..=1 << 30).contains(&limits.max_message_bytes);
@@ -382,11 +383,11 @@ impl NodeConfig {
                 .iter()
                 .filter_map(|it| it.to_socket_addrs().ok())
                 .flatten()
-                .filter_map(|it| route::source(self.bind, Some(it)))
+                .filter_map(|it| route::source_address(self.bind, Some(it)))
                 .find(|ip| !ip.is_loopback())
         };
 
-        let address = route::source(self.bind, None).or_else(to_seed);
+        let address = route::source_address(self.bind, None).or_else(to_seed);
         let address = address.ok_or_else(|| ConfigError {
             setting: "advertise",
             problem: format!(

@@ -90,16 +90,16 @@ impl Address {
         let thread = std::thread::Builder::new().name("zmesh look-up".into());
         let started = thread.spawn(move || {
             let sockets = text.to_socket_addrs();
-            found.send_modify(|it| it.note(sockets.map(Vec::from_iter)));
+            found.send_modify(|it| it.record_result(sockets.map(Vec::from_iter)));
         });
         if let Err(error) = started {
-            self.found.send_modify(|it| it.note(Err(error)));
+            self.found.send_modify(|it| it.record_result(Err(error)));
         }
     }
 }
 
 impl Found {
-    fn note(&mut self, result: io::Result<Vec<SocketAddr>>) {
+    fn record_result(&mut self, result: io::Result<Vec<SocketAddr>>) {
         self.is_pending = false;
         match result {
             Ok(sockets) => {
@@ -380,7 +380,9 @@ mod tests {
     #[tokio::test]
     async fn the_result_of_a_slow_look_up_serves_the_next_round() {
         let (address, socket) = (Address::new("\0".into()), ([127, 0, 0, 1], 1).into());
-        address.found.send_modify(|it| it.note(Ok(vec![socket])));
+        address
+            .found
+            .send_modify(|it| it.record_result(Ok(vec![socket])));
         assert_eq!(address.sockets().await, Ok(vec![socket]));
     }
 }

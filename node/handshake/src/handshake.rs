@@ -161,9 +161,9 @@ impl Pending {
             mechanism,
         } = greet_back(stream, policy).await?;
         let credentials = match mechanism {
-            Mechanism::Null => null(read_command(stream).await?)?,
-            Mechanism::Plain => plain(stream).await?,
-            Mechanism::Curve => curve(stream, policy).await?,
+            Mechanism::Null => parse_null_ready(read_command(stream).await?)?,
+            Mechanism::Plain => accept_plain(stream).await?,
+            Mechanism::Curve => accept_curve(stream, policy).await?,
         };
         Ok(Self {
             minor,
@@ -377,7 +377,7 @@ pub async fn read_signature(
 }
 
 /// Reads a READY command without encryption.
-fn null(body: Vec<u8>) -> Result<Credentials, HandshakeError> {
+fn parse_null_ready(body: Vec<u8>) -> Result<Credentials, HandshakeError> {
     let body = check_refusal(body)?;
     match command_parts(&body) {
         Some((b"READY", metadata)) => Ok(Credentials {
@@ -392,7 +392,7 @@ fn null(body: Vec<u8>) -> Result<Credentials, HandshakeError> {
 }
 
 /// The mechanism PLAIN (RFC 24). Any password is accepted.
-async fn plain(
+async fn accept_plain(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
 ) -> Result<Credentials, HandshakeError> {
     let hello = read_command(stream).await?;
@@ -416,7 +416,7 @@ async fn plain(
     }
 }
 
-async fn curve(
+async fn accept_curve(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     policy: &Policy<'_>,
 ) -> Result<Credentials, HandshakeError> {

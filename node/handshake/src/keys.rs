@@ -89,7 +89,7 @@ impl KeyPair {
 
     /// Reads the text of a secret key file.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
-        let pair = Self::of_secret(value(text, "secret-key")?);
+        let pair = Self::of_secret(parse_zpl_key(text, "secret-key")?);
         match public_key(text) {
             Ok(public) if public != pair.public => Err(KeyError::Mismatch),
             _ => Ok(pair),
@@ -136,11 +136,11 @@ impl PublicKey {
 
 /// The public key in the text of either file.
 pub fn public_key(text: &str) -> Result<PublicKey, KeyError> {
-    value(text, "public-key").map(PublicKey)
+    parse_zpl_key(text, "public-key").map(PublicKey)
 }
 
 /// The key behind this name, in ZPL (RFC 4). Editors may add a byte order mark and other line ends.
-fn value(text: &str, name: &'static str) -> Result<[u8; 32], KeyError> {
+fn parse_zpl_key(text: &str, name: &'static str) -> Result<[u8; 32], KeyError> {
     let found = text
         .trim_start_matches('\u{feff}')
         .lines()

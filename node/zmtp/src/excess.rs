@@ -28,7 +28,12 @@ pub struct Excess {
 
 impl Excess {
     /// Keeps the first frames of the message at `at`.
-    pub(crate) fn of(buffer: &[u8], at: usize, limit: FrameError, limits: FrameLimits) -> Self {
+    pub(crate) fn from_message(
+        buffer: &[u8],
+        at: usize,
+        limit: FrameError,
+        limits: FrameLimits,
+    ) -> Self {
         let mut head = Vec::new();
         let mut count = 1;
         let mut position = at;
@@ -143,7 +148,8 @@ mod tests {
     /// The kept frames of a message of these frames, and the number of frames in its span.
     fn head(bodies: &[&[u8]]) -> (Vec<Vec<u8>>, u32) {
         let message = message(bodies);
-        let Excess { head, span, .. } = Excess::of(&message, 0, FrameError::TooLarge, LIMITS);
+        let Excess { head, span, .. } =
+            Excess::from_message(&message, 0, FrameError::TooLarge, LIMITS);
         assert_eq!(span.range(), 0..head.len());
         let bodies: Vec<Vec<u8>> = frames(&head, span.range())
             .map(|(_, body)| head[body].to_vec())

@@ -178,6 +178,7 @@ fn short_message(buffer: &[u8], at: usize, limits: FrameLimits) -> Option<Span> 
     })
 }
 
+/// Parses the message or command at `at` frame by frame, and enforces the limits.
 fn any_item(buffer: &[u8], at: usize, limits: FrameLimits) -> Result<Item, FrameError> {
     let mut position = at;
     let mut topic = 0..0;

@@ -148,7 +148,7 @@ impl Intake {
         } else {
             self.read_into(arena, read)
         };
-        Self::outcome(read)
+        Self::classify_read(read)
     }
 
     /// Like [`Intake::read`], but into this connection's own buffer, with room for `bytes` more.
@@ -159,10 +159,10 @@ impl Intake {
     ) -> io::Result<Read> {
         self.uses_own_buffer = true;
         self.partial.reserve(bytes);
-        Self::outcome(self.read_large(read))
+        Self::classify_read(self.read_large(read))
     }
 
-    fn outcome(read: io::Result<Option<BytesMut>>) -> io::Result<Read> {
+    fn classify_read(read: io::Result<Option<BytesMut>>) -> io::Result<Read> {
         match read {
             Ok(None) => Ok(Read::More),
             Ok(Some(data)) if data.is_empty() => Ok(Read::Closed),
@@ -264,7 +264,7 @@ impl Intake {
             }
             match item_at(data, *at, limits) {
                 Err(limit) if self.lenient && limit != FrameError::BadFlags => {
-                    excess.push(Excess::of(data, *at, limit, limits));
+                    excess.push(Excess::from_message(data, *at, limit, limits));
                     self.skipping = Some(Skipping::new());
                 }
                 item => return item,

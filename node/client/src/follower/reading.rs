@@ -61,7 +61,7 @@ pub(super) async fn read(client: &Client, topic: &[u8], cursor: &str) -> Result<
     let link = client.session.lane(Lane::Reads);
     let question = Question::with_id("$zmesh.read", client.session.new_id(), (topic, cursor));
     let attempt = || async {
-        match Answers::to(question.clone(), link)?.next().await {
+        match Answers::submit(question.clone(), link)?.next().await {
             Err(error) if error.unknown_command() == Some(b"$zmesh.read") => {
                 link.lock().prefer_another_node();
                 let text = "the node is too old for following: upgrade all nodes to 0.2.2 or later";

@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use super::deadlines::has_passed;
-use super::{Affinity, EXPIRED, Job, Jobs, unmarked};
+use super::{Affinity, EXPIRED, Job, Jobs, strip_redelivery_mark};
 use crate::link::{Link, Protocol, State, unconfirmed};
 use crate::{ErrorKind, Frames, Result};
 
@@ -15,7 +15,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 impl Link<Jobs> {
     /// The next job. After a stop, returns the jobs that the nodes have already sent, then `None`.
     pub(crate) async fn next_job(&self) -> Result<Option<(Job, Frames)>> {
-        self.until(take_job).await
+        self.wait_until(take_job).await
     }
 
     /// The stream form of [`Self::next_job`]. The stream ends after an error.
@@ -33,7 +33,7 @@ impl Link<Jobs> {
     }
 
     /// Waits until a job has exceeded its time limit.
-    pub(crate) async fn expiry(&self, job: &Job) {
+    pub(crate) async fn wait_for_expiry(&self, job: &Job) {
         let expiries = Arc::clone(&self.lock().protocol.expiries);
         loop {
             let expired = expiries.notified();
@@ -91,7 +91,7 @@ impl Link<Jobs> {
         let held = if jobs.is_expired(&job) {
             None
         } else {
-            jobs.held.remove(unmarked(&job.id))
+            jobs.held.remove(strip_redelivery_mark(&job.id))
         };
         let was_full = jobs.is_overbooked();
         jobs.running -= 1;
@@ -129,9 +129,9 @@ impl Jobs {
         Some((job, body))
     }
 
-    fn begin(&mut self, mut job: Job, body: Frames) -> (Job, Frames) {
+    fn begin_job(&mut self, mut job: Job, body: Frames) -> (Job, Frames) {
         self.running += 1;
-        if let Some(held) = self.held.get_mut(unmarked(&job.id)) {
+        if let Some(held) = self.held.get_mut(strip_redelivery_mark(&job.id)) {
             held.has_begun = true;
         }
         if self.registration.affinity == Affinity::Serial {
@@ -142,7 +142,7 @@ impl Jobs {
 
     /// Ends a request whose caller no longer waits.
     fn skip(&mut self, job: &Job) {
-        self.held.remove(unmarked(&job.id));
+        self.held.remove(strip_redelivery_mark(&job.id));
         self.decrement_open(job);
         self.report(job.connection, Frames::new([EXPIRED, &job.id]));
     }
@@ -163,6 +163,8 @@ fn are_outcomes_at_risk(state: &mut State<Jobs>) -> bool {
     })
 }
 
+/// Takes the next waiting job, and skips those whose deadline has passed. Returns `None` if the
+/// caller must wait, and `Some(Ok(None))` if the worker has ended without an error.
 fn take_job(state: &mut State<Jobs>) -> Option<Result<Option<(Job, Frames)>>> {
     if state.has_ended() {
         return Some(Ok(None));
@@ -172,7 +174,7 @@ fn take_job(state: &mut State<Jobs>) -> Option<Result<Option<(Job, Frames)>>> {
     }
     while let Some((job, body)) = state.protocol.next_waiting() {
         if !has_passed(job.deadline) {
-            return Some(Ok(Some(state.protocol.begin(job, body))));
+            return Some(Ok(Some(state.protocol.begin_job(job, body))));
         }
         state.protocol.skip(&job);
         state.fill();

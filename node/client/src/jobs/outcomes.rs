@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use super::unmarked;
+use super::strip_redelivery_mark;
 use crate::error::ERROR;
 use crate::link::Outbox;
 use crate::{Error, Frames, Result};
@@ -75,7 +75,7 @@ impl Outcomes {
                 continue;
             }
             if let Err(error) = outbox.send(&outcome) {
-                self.unsent.extend(shortened(&outcome, &error));
+                self.unsent.extend(shorten_outcome(&outcome, &error));
                 return Err(error);
             }
 
@@ -97,7 +97,7 @@ impl Outcomes {
     }
 
     /// Sends the recent acks of another connection again, because they may not have had an effect.
-    pub(super) fn repeat(&mut self, other: &mut Self) {
+    pub(super) fn resend_recent_acks(&mut self, other: &mut Self) {
         let recent = other
             .done
             .drain(..)
@@ -109,14 +109,14 @@ impl Outcomes {
     /// Takes over the outcomes of a connection that has ended.
     pub(super) fn inherit(&mut self, mut other: Self) {
         self.repeats.append(&mut other.repeats);
-        self.repeat(&mut other);
+        self.resend_recent_acks(&mut other);
         self.unsent.append(&mut other.unsent);
     }
 
     /// Called when a task is redelivered. Resending its rejection would override the new outcome.
     pub(super) fn forget_rejection(&mut self, task: &[u8]) {
         self.rejected
-            .retain(|(_, outcome)| unmarked(outcome.at(1)) != task);
+            .retain(|(_, outcome)| strip_redelivery_mark(outcome.at(1)) != task);
     }
 
     /// If the error refuses a newer command, queues the outcome in an older form and returns true.
@@ -142,7 +142,7 @@ pub(super) fn is_repeatable(outcome: &Frames) -> bool {
 
 /// The replacement for an oversized outcome: a reply becomes a failure, and a failure loses its
 /// reason.
-fn shortened(outcome: &Frames, error: &Error) -> Option<Frames> {
+fn shorten_outcome(outcome: &Frames, error: &Error) -> Option<Frames> {
     if !outcome.at(0).starts_with(b"$") {
         let reason = format!("the reply is {}", error.text());
         return Some(Frames::new((FAIL_REQUEST, outcome.at(0), reason)));

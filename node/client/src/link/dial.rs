@@ -68,7 +68,7 @@ impl Dialer {
     /// Returns one dialer per address, or several dialers if the only address is a name with
     /// several hosts. No two of them connect to the same node, because subscribers with the same
     /// name would replace each other there.
-    pub(crate) async fn each(mut self) -> Vec<Self> {
+    pub(crate) async fn split_per_node(mut self) -> Vec<Self> {
         let listed = self.nodes.count();
         let count = match &self.nodes.addresses[..] {
             [name] if name.ipc_path().is_none() => hosts(&name.sockets().await.unwrap_or_default()),
@@ -86,13 +86,13 @@ impl Dialer {
             .collect()
     }
 
-    /// Whether this is one of several dialers from [`Self::each`].
+    /// Whether this is one of several dialers from [`Self::split_per_node`].
     pub(super) fn has_siblings(&self) -> bool {
         self.instances.len() > 1
     }
 
     /// Records which node this link uses. Returns false if another link already uses that node.
-    fn claim(&self, metadata: &[u8]) -> bool {
+    fn claim_node(&self, metadata: &[u8]) -> bool {
         let Some(own) = self.instances.get(self.slot) else {
             return true;
         };
@@ -120,11 +120,11 @@ impl Dialer {
         report: impl Fn(Error),
         count_failure: impl Fn(),
     ) -> Opened {
-        self.claim(&[]);
+        self.claim_node(&[]);
         let mut refusals = 0;
         let mut handshake_timeout = HANDSHAKE_TIMEOUT;
         loop {
-            let round = self.round(last, handshake_timeout).await;
+            let round = self.try_each_node(last, handshake_timeout).await;
             let is_ready = |it: &Opened| it.connection.outbox.notice() == Notice::Ready;
             if !round.as_ref().is_ok_and(is_ready) {
                 count_failure();
@@ -173,7 +173,7 @@ impl Dialer {
 
     /// Tries each socket address of each node once, and prefers a ready node. If no node accepts,
     /// returns one error per node.
-    async fn round(
+    async fn try_each_node(
         &self,
         last: Option<Target>,
         handshake_timeout: Duration,
@@ -197,7 +197,7 @@ impl Dialer {
             match opened {
                 Ok(opened) if opened.connection.outbox.notice() == Notice::Ready => {
                     let peer = &opened.connection.outbox.peer;
-                    if self.claim(&peer.metadata) {
+                    if self.claim_node(&peer.metadata) {
                         return Ok(opened);
                     }
                     let text = format!("{}: another address leads to the same node", peer.address);
@@ -220,6 +220,8 @@ impl Dialer {
         fallback.ok_or_else(|| errors.into_values().collect())
     }
 
+    /// Connects to one target. If the link has a choice of nodes and needs a separate connection
+    /// for the node's notices, opens that monitor first.
     async fn open(
         self,
         target: Target,
@@ -231,7 +233,8 @@ impl Dialer {
             target,
             handshake_timeout,
         };
-        // The links from `each` need no monitor, because the nodes choose which link delivers.
+        // The links from `split_per_node` need no monitor, because the nodes choose which
+        // link delivers.
         let monitor = if has_choice && self.socket_type != DEALER && self.instances.is_empty() {
             Some(attempt.open(DEALER, &[]).await?)
         } else {

@@ -34,6 +34,7 @@ const RESET_TICKS: u32 = TICKS_PER_SECOND / 2;
 /// The longest silence before another node is tried.
 const MAX_SILENCE_TICKS: u32 = 8 * SILENT_TICKS;
 
+/// Starts the task that drives a link, on the client's runtime.
 pub(super) fn spawn<P: Protocol>(dialer: Dialer, shared: Arc<Shared<P>>) {
     let runtime = dialer.nodes.runtime.clone();
     let phase = dialer.nodes.phase.subscribe();
@@ -109,7 +110,7 @@ impl<P: Protocol> Driver<P> {
                 while ticks.poll_tick(context).is_ready() {
                     self.tick();
                 }
-                self.turn(context, is_closed)
+                self.poll_once(context, is_closed)
             });
             tokio::select! {
                 biased;
@@ -120,7 +121,7 @@ impl<P: Protocol> Driver<P> {
     }
 
     /// Does one round of the link's work. Returns `Ready` when the link has ended.
-    fn turn(&mut self, context: &mut Context<'_>, is_closed: bool) -> Poll<()> {
+    fn poll_once(&mut self, context: &mut Context<'_>, is_closed: bool) -> Poll<()> {
         self.read(context);
         self.read_monitor(context);
         let mut state = self.shared.lock();
@@ -128,7 +129,7 @@ impl<P: Protocol> Driver<P> {
         state.fill();
         if is_closed || state.is_dropped {
             let lingered = *self.lingered.get_or_insert(0);
-            if !P::LINGERS || state.settle() || lingered >= LINGER_TICKS {
+            if !P::LINGERS || state.confirm_all() || lingered >= LINGER_TICKS {
                 return Poll::Ready(());
             }
         }
@@ -153,7 +154,7 @@ impl<P: Protocol> Driver<P> {
             let is_connected = notice.is_some();
             let may_dial = is_connected || self.finish_former();
             if may_dial {
-                self.dial(is_connected, context);
+                self.poll_dial(is_connected, context);
             }
         }
 
@@ -184,7 +185,7 @@ impl<P: Protocol> Driver<P> {
 
         self.reporter.tick(failure, is_blocked);
         for (connection, end) in ended {
-            self.lose(connection, end);
+            self.handle_connection_end(connection, end);
         }
     }
 
@@ -197,11 +198,11 @@ impl<P: Protocol> Driver<P> {
             let arrived = match inbox.poll_read(context) {
                 Poll::Ready(Ok(Some(arrived))) => arrived,
                 Poll::Ready(Ok(None)) => {
-                    self.lose(connection, End::Orderly);
+                    self.handle_connection_end(connection, End::Orderly);
                     continue;
                 }
                 Poll::Ready(Err(_)) => {
-                    self.lose(connection, End::Broken);
+                    self.handle_connection_end(connection, End::Broken);
                     continue;
                 }
                 Poll::Pending => {
@@ -225,8 +226,10 @@ impl<P: Protocol> Driver<P> {
             has_room = state.protocol.has_room();
             drop(state);
             match arrived.notice {
-                Some(Notice::Closed) => self.lose(connection, End::Closed),
-                Some(Notice::Refusing) if connection == self.connections => self.retire(),
+                Some(Notice::Closed) => self.handle_connection_end(connection, End::Closed),
+                Some(Notice::Refusing) if connection == self.connections => {
+                    self.retire_connection()
+                }
                 _ => {}
             }
         }
@@ -245,7 +248,7 @@ impl<P: Protocol> Driver<P> {
         }
     }
 
-    fn retire(&mut self) {
+    fn retire_connection(&mut self) {
         let mut state = self.shared.lock();
         let Some(mut outbox) = state.outbox.take() else {
             return;
@@ -260,7 +263,9 @@ impl<P: Protocol> Driver<P> {
         self.emit(event);
     }
 
-    fn lose(&mut self, connection: u64, end: End) {
+    /// Removes a current or retired connection that has ended, and tells the protocol. Messages
+    /// without a receipt count as lost, or as in doubt if the current connection ended in order.
+    fn handle_connection_end(&mut self, connection: u64, end: End) {
         self.inboxes.retain(|it| it.number() != connection);
         let mut state = self.shared.lock();
         let current = state.outbox.take_if(|it| it.number() == connection);
@@ -330,7 +335,9 @@ impl<P: Protocol> Driver<P> {
         }
     }
 
-    fn dial(&mut self, is_connected: bool, context: &mut Context<'_>) {
+    /// Starts or continues the search for a node. Once a node accepts, its connection replaces the
+    /// current one.
+    fn poll_dial(&mut self, is_connected: bool, context: &mut Context<'_>) {
         self.is_connected.store(is_connected, Ordering::Relaxed);
         let search = self.search.get_or_insert_with(|| {
             let flag = Arc::clone(&self.is_connected);
@@ -346,7 +353,7 @@ impl<P: Protocol> Driver<P> {
                 }
                 let observer = dialer.nodes.observer.clone();
                 let report = move |error: Error| {
-                    if fail(&shared, &error) {
+                    if record_failure(&shared, &error) {
                         observer.emit(Event::Unreachable(error));
                     }
                 };
@@ -361,15 +368,15 @@ impl<P: Protocol> Driver<P> {
             self.search = None;
             self.close_former();
             if is_connected {
-                self.retire();
+                self.retire_connection();
             } else if self.shared.lock().outbox.is_some() {
-                self.lose(self.connections, End::Broken);
+                self.handle_connection_end(self.connections, End::Broken);
             }
-            self.begin(opened);
+            self.install_connection(opened);
         }
     }
 
-    fn begin(&mut self, opened: Opened) {
+    fn install_connection(&mut self, opened: Opened) {
         let mut inbox = opened.connection.inbox;
         let mut outbox = opened.connection.outbox;
         self.emit(Event::Connected(outbox.node().into()));
@@ -424,7 +431,7 @@ impl<P: Protocol> Drop for Driver<P> {
         }
 
         drop(state);
-        fail(&self.shared, &Error::closed());
+        record_failure(&self.shared, &Error::closed());
         self.shared.notify();
     }
 }
@@ -455,7 +462,7 @@ fn tick<P: Protocol>(state: &mut State<P>, is_ping_due: bool) -> Vec<(u64, End)>
 }
 
 /// Records why there is no connection. Returns whether the kind of failure has changed.
-fn fail<P: Protocol>(shared: &Shared<P>, error: &Error) -> bool {
+fn record_failure<P: Protocol>(shared: &Shared<P>, error: &Error) -> bool {
     let mut state = shared.lock();
     let before = state.failure.replace(error.clone());
     if state.check().is_err() {

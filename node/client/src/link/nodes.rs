@@ -45,6 +45,8 @@ impl Nodes {
         self.addresses.len() == 1
     }
 
+    /// Parses a comma-separated list of addresses, and ignores duplicates. Fails outside a tokio
+    /// runtime.
     pub(crate) fn new(
         list: &str,
         keys: Option<Keys>,

@@ -53,7 +53,7 @@ impl Listener {
         let mut parts = frames(message, 0..message.len()).map(|(_, body)| &message[body]);
         let first = parts.next()?;
         let (notice, is_answer) = match *self {
-            _ if first == b"$zmesh.notice" => (self.note(parts.next()), false),
+            _ if first == b"$zmesh.notice" => (self.update_notice(parts.next()), false),
             Self::AwaitingAnswer => {
                 *self = Self::Refusals;
                 (Some(Notice::Ready), first != ERROR)
@@ -66,7 +66,7 @@ impl Listener {
         Some(Update { notice, is_answer })
     }
 
-    fn note(&mut self, state: Option<&[u8]>) -> Option<Notice> {
+    fn update_notice(&mut self, state: Option<&[u8]>) -> Option<Notice> {
         let notice = match state.unwrap_or_default() {
             b"ready" => Notice::Ready,
             b"unreachable" => Notice::Unreachable,

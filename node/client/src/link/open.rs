@@ -50,7 +50,7 @@ pub(crate) struct Features {
 }
 
 impl Features {
-    fn of(metadata: &[u8]) -> Self {
+    fn from_metadata(metadata: &[u8]) -> Self {
         let list = greeting::property_of(metadata, FEATURES).unwrap_or_default();
         let has = |name: &str| list.split(|it| *it == b' ').any(|it| it == name.as_bytes());
         Self {
@@ -118,6 +118,7 @@ impl Attempt<'_> {
         }
     }
 
+    /// Connects and performs the ZMTP handshake. Turns each failure into an error for the user.
     async fn handshake(
         &self,
         socket_type: &'static str,
@@ -147,7 +148,7 @@ impl Attempt<'_> {
             address: address.clone(),
             limits: greeting::limits(&[b"\x05READY", &metadata[..]].concat()).unwrap_or(WIDEST),
             answers_pings: remote.answers_pings,
-            features: Features::of(&metadata),
+            features: Features::from_metadata(&metadata),
             metadata: metadata.to_vec(),
         };
 

@@ -59,6 +59,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
+    /// Creates the outbox of a new connection. `driver` wakes the task that drives the link.
     pub(super) fn new(writer: Writer, cipher: Option<Cipher>, peer: Peer, driver: Waker) -> Self {
         Self {
             writer,
@@ -171,7 +172,7 @@ impl Outbox {
         let bytes = self.queued.len() - start;
         if bytes > self.peer.limits.message_bytes || count > self.peer.limits.frames {
             self.queued = BytesMut::from(&self.queued[..start]);
-            return Err(self.excess(bytes, count));
+            return Err(self.too_large_error(bytes, count));
         }
         self.sent += 1;
         self.queued_messages += 1;
@@ -191,7 +192,7 @@ impl Outbox {
         }
     }
 
-    fn excess(&self, bytes: usize, count: usize) -> Error {
+    fn too_large_error(&self, bytes: usize, count: usize) -> Error {
         let limits = self.peer.limits;
         let (size, unit, limit, flag) = if bytes > limits.message_bytes {
             (bytes, "bytes", limits.message_bytes, "--max-message")

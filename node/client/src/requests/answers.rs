@@ -23,7 +23,7 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    pub(crate) fn to(question: Question, link: &Arc<Link<Requests>>) -> Result<Self> {
+    pub(crate) fn submit(question: Question, link: &Arc<Link<Requests>>) -> Result<Self> {
         let mut state = link.lock();
         state.check()?;
         let number = state.protocol.add(question);
@@ -86,6 +86,8 @@ impl Series {
         }
     }
 
+    /// Polls for the next answer. The timeout applies to each answer, and the first error ends the
+    /// series.
     pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frames>>> {
         let Some(answers) = &mut self.answers else {
             return Poll::Ready(None);
@@ -97,7 +99,7 @@ impl Series {
                     .timer
                     .get_or_insert_with(|| Box::pin(sleep(self.timeout)));
                 ready!(timer.as_mut().poll(context));
-                Err(answers.link.lock().timeout(self.timeout))
+                Err(answers.link.lock().timeout_error(self.timeout))
             }
         };
         self.restart_timer();

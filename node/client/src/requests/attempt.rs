@@ -30,7 +30,7 @@ impl Attempt {
         }
     }
 
-    pub(super) fn answer(&mut self, answer: Result<Frames>) {
+    pub(super) fn push_answer(&mut self, answer: Result<Frames>) {
         self.is_answered = true;
         match self.later.back().or(self.next.as_ref()) {
             None => self.next = Some(answer),

@@ -51,7 +51,8 @@ pub(super) struct Feed {
 }
 
 impl Feed {
-    pub(super) fn subscriber(subscribe_messages: &[Frames]) -> Self {
+    /// A feed that sends `subscribe_messages` to subscribe, and belongs to no group.
+    pub(super) fn for_subscriber(subscribe_messages: &[Frames]) -> Self {
         Self {
             subscribe_messages: subscribe_messages.to_vec(),
             drain_messages: Vec::new(),
@@ -73,12 +74,12 @@ impl Feed {
         }
     }
 
-    pub(super) fn member(prefix: &[u8], group: &[u8]) -> Self {
+    pub(super) fn for_member(prefix: &[u8], group: &[u8]) -> Self {
         let leave = Frames::new(("$zmesh.unsubscribe", prefix, group));
         Self {
             drain_messages: vec![leave, Frames::new(("$zmesh.sync", "member"))],
             is_member: true,
-            ..Self::subscriber(&[Frames::new(("$zmesh.subscribe", prefix, group))])
+            ..Self::for_subscriber(&[Frames::new(("$zmesh.subscribe", prefix, group))])
         }
     }
 
@@ -89,7 +90,7 @@ impl Feed {
 
     fn note_coverage(&self, connection: u64, works: bool) {
         if let Some((coverage, link)) = &self.coverage {
-            coverage.note(*link, connection, works);
+            coverage.set_working(*link, connection, works);
         }
     }
 

@@ -47,7 +47,7 @@ impl Coverage {
         Self { connections, nodes }
     }
 
-    pub(super) fn note(&self, link: usize, connection: u64, works: bool) {
+    pub(super) fn set_working(&self, link: usize, connection: u64, works: bool) {
         let mut connections = self.lock();
         if works {
             connections.working.insert((link, connection));

@@ -62,10 +62,10 @@ impl Client {
         prefix: impl AsRef<[u8]>,
         group: impl AsRef<[u8]>,
     ) -> Result<Subscription> {
-        let feed = Feed::member(prefix.as_ref(), group.as_ref());
+        let feed = Feed::for_member(prefix.as_ref(), group.as_ref());
         let links = vec![(self.dialer("DEALER"), feed)];
-        let mut member = self.subscription(Kind::Member, links, &[prefix.as_ref()]);
-        member.ready(self.timeout).await?;
+        let mut member = self.build_subscription(Kind::Member, links, &[prefix.as_ref()]);
+        member.wait_until_ready(self.timeout).await?;
         Ok(member)
     }
 
@@ -78,7 +78,7 @@ impl Client {
         let prefixes = Vec::from_iter(prefixes);
         let prefixes: Vec<_> = prefixes.iter().map(AsRef::as_ref).collect();
         let links = with_feeds(vec![self.dialer("SUB")], &prefixes)?;
-        Ok(self.subscription(Kind::Raw, links, &prefixes))
+        Ok(self.build_subscription(Kind::Raw, links, &prefixes))
     }
 
     /// Like [`Self::subscribe_raw`] with the topics `$zmesh.denied`, `$zmesh.dropped` and
@@ -86,15 +86,16 @@ impl Client {
     /// waits for this subscriber.
     #[doc(hidden)]
     pub async fn subscribe_all(&self, prefixes: &[&[u8]]) -> Result<Subscription> {
-        let dialers = self.dialer("SUB").each().await;
+        let dialers = self.dialer("SUB").split_per_node().await;
         let name = self.subscriber_name();
         if dialers.len() > 1 {
             // Nodes of 0.2.0 report denials only for the topics that precede the name.
             let topics = [&[CASUAL, DENIED, DROPPED], prefixes, &[&name, TERM, READY]].concat();
-            let mut all = self.subscription(Kind::Raw, with_feeds(dialers, &topics)?, prefixes);
+            let mut all =
+                self.build_subscription(Kind::Raw, with_feeds(dialers, &topics)?, prefixes);
             all.name = Some(name);
             // Ignore other errors here, because the first read returns them again.
-            let ready = all.ready(NAME_TIMEOUT).await;
+            let ready = all.wait_until_ready(NAME_TIMEOUT).await;
             if ready.is_ok() || !all.is_name_denied {
                 all.is_ready = true;
                 return Ok(all);
@@ -104,7 +105,7 @@ impl Client {
     }
 
     async fn subscribe_as(&self, kind: Kind, prefixes: &[&[u8]]) -> Result<Subscription> {
-        let dialers = self.dialer("SUB").each().await;
+        let dialers = self.dialer("SUB").split_per_node().await;
         let name = self.subscriber_name();
         let topics = [&[CURRENT, DENIED, READY, DROPPED], &widest(prefixes)[..]].concat();
         // Only a watcher needs the first topic, `$zmesh.current`.
@@ -115,9 +116,9 @@ impl Client {
         };
         if dialers.len() > 1 {
             let links = with_feeds(dialers, &[&[&name, TERM], topics].concat())?;
-            let mut all = self.subscription(kind, links, prefixes);
+            let mut all = self.build_subscription(kind, links, prefixes);
             all.name = Some(name);
-            let ready = all.ready(self.timeout).await;
+            let ready = all.wait_until_ready(self.timeout).await;
             // If the program lists one address and its name is denied, use a single link.
             if !all.is_name_denied || self.session.nodes.count() > 1 {
                 return ready.map(|()| all);
@@ -125,12 +126,12 @@ impl Client {
         }
 
         let links = with_feeds(vec![self.dialer("SUB")], topics)?;
-        let mut one = self.subscription(kind, links, prefixes);
-        one.ready(self.timeout).await?;
+        let mut one = self.build_subscription(kind, links, prefixes);
+        one.wait_until_ready(self.timeout).await?;
         Ok(one)
     }
 
-    fn subscription(
+    fn build_subscription(
         &self,
         kind: Kind,
         links: Vec<(Dialer, Feed)>,
@@ -162,7 +163,7 @@ fn with_feeds(dialers: Vec<Dialer>, prefixes: &[&[u8]]) -> Result<Vec<(Dialer, F
         return Err(ErrorKind::BadRequest.because("a prefix has at most 4096 bytes"));
     }
     let subscribe_messages: Vec<_> = prefixes.iter().map(|it| subscribe_message(it)).collect();
-    let with_feed = |dialer| (dialer, Feed::subscriber(&subscribe_messages));
+    let with_feed = |dialer| (dialer, Feed::for_subscriber(&subscribe_messages));
     Ok(dialers.into_iter().map(with_feed).collect())
 }
 

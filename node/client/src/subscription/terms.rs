@@ -53,6 +53,7 @@ struct Term {
 }
 
 impl Terms {
+    /// Merges the messages of these links, in the order of their terms.
     pub(super) fn new(links: impl IntoIterator<Item = Link<Feed>>) -> Self {
         let cursor = |link| Cursor {
             link,
@@ -87,7 +88,7 @@ impl Terms {
     pub(super) fn handle_mark(&mut self, mark: &Frames) {
         let cursor = &mut self.cursors[self.current];
         cursor.rest = std::mem::take(&mut self.batch);
-        cursor.term = Term::marked(mark, &mut self.highest);
+        cursor.term = Term::from_mark(mark, &mut self.highest);
     }
 
     /// Where the last message is from.
@@ -126,8 +127,9 @@ impl Terms {
     pub(super) async fn await_standbys(&self) {
         let all = async {
             for index in (0..self.cursors.len()).filter(|it| *it != self.current) {
-                let is_known = self.cursors[index].link.until(|state| {
-                    let is_done = state.has_failed() || (state.outbox.is_some() && state.settle());
+                let is_known = self.cursors[index].link.wait_until(|state| {
+                    let is_done =
+                        state.has_failed() || (state.outbox.is_some() && state.confirm_all());
                     is_done.then_some(())
                 });
                 is_known.await;
@@ -137,6 +139,8 @@ impl Terms {
         let _ = timeout(STANDBY_TIMEOUT, all).await;
     }
 
+    /// Switches to the link whose next message has the lowest term, and returns that message. Waits
+    /// until all links have passed the earlier terms.
     fn poll_turn(&mut self, context: &mut Context<'_>, is_ready: bool) -> Poll<Result<Frames>> {
         self.batch = Batch::default();
         for cursor in &mut self.cursors {
@@ -201,7 +205,7 @@ impl Cursor {
     fn advance(&mut self, context: &Context<'_>, highest: &mut u64) {
         while self.head.is_none() {
             match self.rest.next() {
-                Some(mark) if mark.at(0) == TERM => self.term = Term::marked(&mark, highest),
+                Some(mark) if mark.at(0) == TERM => self.term = Term::from_mark(&mark, highest),
                 Some(frames) => {
                     self.head = Some(frames);
                     let term = self.term.get_or_insert_with(|| Term::unmarked(highest));
@@ -249,7 +253,7 @@ impl Cursor {
 
 impl Term {
     /// The term that this mark starts, or `None` if the mark ends a term.
-    fn marked(mark: &Frames, highest: &mut u64) -> Option<Self> {
+    fn from_mark(mark: &Frames, highest: &mut u64) -> Option<Self> {
         let number: u64 = mark.text(1).parse().ok()?;
         *highest = number.max(*highest);
         Some(Self {

@@ -37,6 +37,7 @@ struct Ports {
 }
 
 impl Node {
+    /// Starts a node process with these flags on free ports, and waits until it is ready.
     pub(super) async fn start(flags: Vec<String>) -> io::Result<Self> {
         let mut reserved = Vec::new();
         let mut port_flags = Vec::new();
@@ -131,7 +132,7 @@ impl Process {
             .await
             .map_err(|_| failed())???;
         process.0.stdout = Some(stdout);
-        Ok((process, Ports::of(&line).ok_or_else(failed)?))
+        Ok((process, Ports::from_ready_line(&line).ok_or_else(failed)?))
     }
 
     fn kill(&mut self) -> io::Result<()> {
@@ -149,7 +150,7 @@ impl Drop for Process {
 
 impl Ports {
     /// Reads the line that a node prints when it is ready.
-    fn of(line: &str) -> Option<Self> {
+    fn from_ready_line(line: &str) -> Option<Self> {
         let fields = line.strip_prefix("ready ")?;
         let address = |name: &str| {
             let mut words = fields.split_whitespace();

@@ -60,7 +60,9 @@ impl LinkTls {
     /// Returns `None` for a mesh without a key.
     pub(super) fn new(keys: &[KeyPair]) -> Option<Self> {
         let provider = provider();
-        let keys = keys.iter().map(|it| (it.public, derive(it, &provider)));
+        let keys = keys
+            .iter()
+            .map(|it| (it.public, derive_certified_key(it, &provider)));
         let members = Arc::new(Members {
             keys: keys.collect(),
             provider: Arc::clone(&provider),
@@ -102,7 +104,7 @@ impl LinkTls {
         let name = ServerName::from(Ipv4Addr::UNSPECIFIED);
         let connector = TlsConnector::from(Arc::clone(&self.client));
         let (stream, connection) = connector.connect(name, stream).await?.into_inner();
-        self.secured(stream, connection.into())
+        self.verify_peer(stream, connection.into())
     }
 
     pub(crate) async fn accept<S>(&self, stream: S) -> io::Result<Secured<S>>
@@ -111,12 +113,12 @@ impl LinkTls {
     {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.server));
         let (stream, connection) = acceptor.accept(stream).await?.into_inner();
-        self.secured(stream, connection.into())
+        self.verify_peer(stream, connection.into())
     }
 
     /// Accepts the connection if the peer has proved a key of the mesh in a full handshake. A
     /// resumed session does not count.
-    fn secured<S>(&self, stream: S, connection: Connection) -> io::Result<Secured<S>> {
+    fn verify_peer<S>(&self, stream: S, connection: Connection) -> io::Result<Secured<S>> {
         let is_resumed = connection.handshake_kind() == Some(HandshakeKind::Resumed);
         let key = match connection.peer_certificates() {
             Some([proved, ..]) if !is_resumed => self.members.find(proved),
@@ -141,7 +143,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-fn derive(key: &KeyPair, provider: &CryptoProvider) -> Arc<CertifiedKey> {
+fn derive_certified_key(key: &KeyPair, provider: &CryptoProvider) -> Arc<CertifiedKey> {
     let secret = PrivatePkcs8KeyDer::from([PKCS8_START, &key.derive(FOR_LINKS)].concat());
     let secret = provider
         .key_provider

@@ -87,6 +87,8 @@ impl Guard {
         }
     }
 
+    /// Verifies a token's signature and times, and returns its client's permissions, as narrowed by
+    /// the token's claims. The error says why the token is refused.
     fn grant_token(&self, token: &str) -> Result<Grant, String> {
         let claims = tokens::verify(&self.token_keys, token)?;
         let now = clock::wall();

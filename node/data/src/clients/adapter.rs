@@ -44,7 +44,7 @@ pub(super) struct Export {
 
 impl Import {
     /// Returns `None` if the program's messages need no translation.
-    pub(super) fn of(endpoint: &Endpoint) -> Option<Self> {
+    pub(super) fn for_endpoint(endpoint: &Endpoint) -> Option<Self> {
         let sends = matches!(endpoint.pattern()?, SocketType::Pub | SocketType::Push);
         let first = endpoint.name().map(|name| {
             let mut frame = Vec::new();
@@ -98,7 +98,7 @@ impl Import {
 
 impl Export {
     /// Returns `None` if the program's subscriptions and messages need no translation.
-    pub(super) fn of(endpoint: &Endpoint) -> Option<Self> {
+    pub(super) fn for_endpoint(endpoint: &Endpoint) -> Option<Self> {
         let needs_translation = endpoint.topic.is_some() || !endpoint.prefixes.is_empty();
         if endpoint.pattern()? != SocketType::Sub || !needs_translation {
             return None;
@@ -146,7 +146,7 @@ impl Export {
         self.requested.insert(prefix.into());
         self.requested_bytes += prefix.len();
         let was_empty = self.active.is_empty();
-        let mut new = self.narrowed(prefix);
+        let mut new = self.narrow_to_allowed(prefix);
         new.retain(|part| {
             self.longest = self.longest.max(part.len());
             let count = self.active.entry(part.clone()).or_default();
@@ -162,7 +162,7 @@ impl Export {
             return Vec::new();
         }
         self.requested_bytes -= prefix.len();
-        let mut gone = self.narrowed(prefix);
+        let mut gone = self.narrow_to_allowed(prefix);
         gone.retain(|part| match self.active.get_mut(part) {
             Some(count @ 2..) => {
                 *count -= 1;
@@ -184,7 +184,7 @@ impl Export {
     }
 
     /// The parts of a subscription that lie within the endpoint's prefixes.
-    fn narrowed(&self, requested: &[u8]) -> Vec<Vec<u8>> {
+    fn narrow_to_allowed(&self, requested: &[u8]) -> Vec<Vec<u8>> {
         if self.allowed.iter().any(|it| requested.starts_with(it)) {
             return vec![requested.into()];
         }
@@ -288,11 +288,13 @@ mod tests {
             let body = |length: &usize| vec![*length as u8; *length];
             let sent = lengths.iter().map(|it| message(&it.iter().map(body).collect::<Vec<_>>()));
             let sent = Bytes::from(sent.collect::<Vec<_>>().concat());
-            let import = Import::of(&endpoint(SocketType::Pub, Some("video"), &[])).unwrap();
+            let publisher = endpoint(SocketType::Pub, Some("video"), &[]);
+            let import = Import::for_endpoint(&publisher).unwrap();
             let mut moved = spans(&sent);
             let in_mesh = import.translate(sent.clone(), &mut moved);
             prop_assert_eq!(moved, spans(&in_mesh));
-            let mut export = Export::of(&endpoint(SocketType::Sub, Some("video"), &[])).unwrap();
+            let subscriber = endpoint(SocketType::Sub, Some("video"), &[]);
+            let mut export = Export::for_endpoint(&subscriber).unwrap();
             export.subscribe(b"", 1).unwrap();
             prop_assert_eq!(exported(&export, in_mesh.to_vec()), sent);
         }
@@ -300,7 +302,7 @@ mod tests {
 
     #[test]
     fn a_subscriber_with_a_topic_gets_only_that_topic_and_its_own_prefixes() {
-        let mut export = Export::of(&endpoint(SocketType::Sub, Some("t"), &[])).unwrap();
+        let mut export = Export::for_endpoint(&endpoint(SocketType::Sub, Some("t"), &[])).unwrap();
         assert_eq!(export.subscribe(b"a", 9), Ok(vec![b"t".to_vec()]));
         assert_eq!(export.subscribe(b"b", 9), Ok(vec![]));
         let all: [&[&str]; 5] = [
@@ -319,7 +321,7 @@ mod tests {
     #[test]
     fn only_former_prefixes_are_awaited_once_they_are_known() {
         let start = |former, prefixes: &[&str]| {
-            let export = Export::of(&endpoint(SocketType::Sub, Some("t"), &[]));
+            let export = Export::for_endpoint(&endpoint(SocketType::Sub, Some("t"), &[]));
             let mut export = export.unwrap().with_former(former);
             for prefix in prefixes {
                 export.subscribe(prefix.as_bytes(), 9).unwrap();
@@ -344,7 +346,8 @@ mod tests {
 
     #[test]
     fn subscriptions_are_narrowed_to_the_prefixes() {
-        let mut export = Export::of(&endpoint(SocketType::Sub, None, &["ab", "c"])).unwrap();
+        let mut export =
+            Export::for_endpoint(&endpoint(SocketType::Sub, None, &["ab", "c"])).unwrap();
         assert_eq!(export.subscribe(b"", 9).unwrap(), [&b"ab"[..], b"c"]);
         assert_eq!(export.subscribe(b"a", 9), Ok(vec![]));
         assert_eq!(export.subscribe(b"$zmesh.ready", 9), Ok(vec![]));
@@ -355,7 +358,7 @@ mod tests {
 
     #[test]
     fn only_the_prefixes_of_a_publisher_cross() {
-        let import = Import::of(&endpoint(SocketType::Pub, None, &["a"])).unwrap();
+        let import = Import::for_endpoint(&endpoint(SocketType::Pub, None, &["a"])).unwrap();
         let chunk = Bytes::from([message(&["b"]), message(&["a1", "x"])].concat());
         let mut crossing = spans(&chunk);
         import.translate(chunk.clone(), &mut crossing);

@@ -29,7 +29,7 @@ pub(super) async fn await_request(stream: &TcpStream) -> Result<Purpose, CloseRe
     let arrived = async {
         let mut pause = Duration::from_millis(1);
         loop {
-            if let Some(purpose) = peek(stream).await? {
+            if let Some(purpose) = peek_purpose(stream).await? {
                 return Ok(purpose);
             }
             tokio::time::sleep(pause).await;
@@ -40,7 +40,7 @@ pub(super) async fn await_request(stream: &TcpStream) -> Result<Purpose, CloseRe
     arrived.unwrap_or(Err(CloseReason::BadHttp))
 }
 
-async fn peek(stream: &TcpStream) -> Result<Option<Purpose>, CloseReason> {
+async fn peek_purpose(stream: &TcpStream) -> Result<Option<Purpose>, CloseReason> {
     let ready = stream.ready(tokio::io::Interest::READABLE).await?;
     let mut header = vec![0; HEADER_BYTES];
     let count = stream.peek(&mut header).await?;

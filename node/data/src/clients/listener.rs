@@ -79,7 +79,7 @@ pub(crate) async fn listen(
         let endpoint = endpoint.clone();
         drop(spawn_local(async move {
             if let Err(reason) = serve(&driver, stream, peer, permit, endpoint.as_ref()).await {
-                closed(&driver, peer, reason);
+                report_closed(&driver, peer, reason);
             }
         }));
     }
@@ -113,7 +113,10 @@ async fn serve(
         None => true,
     };
     let stream = match stream {
-        Stream::Tcp(stream) => match pending.within(detect(driver, &stream, serves_http)).await? {
+        Stream::Tcp(stream) => match pending
+            .run_limited(detect_protocol(driver, &stream, serves_http))
+            .await?
+        {
             Some(purpose) => return http::hand_over(driver, stream, purpose, permit),
             None => Stream::Tcp(stream),
         },
@@ -137,7 +140,7 @@ pub(super) async fn serve_zmtp(
     await_ready(driver).await?;
 
     let handshake = shake_hands(driver, stream, peer, endpoint);
-    let established = driver.pending.within(handshake).await?;
+    let established = driver.pending.run_limited(handshake).await?;
     let remote = &established.remote;
     let key = established.remote.key.as_ref();
 
@@ -163,7 +166,7 @@ pub(super) async fn serve_zmtp(
     let _crossing = established
         .description
         .as_ref()
-        .map(|it| Crossing::mirror(driver, it));
+        .map(|it| Crossing::from_description(driver, it));
     Err(session::run(driver, established).await)
 }
 
@@ -193,7 +196,9 @@ fn note_refusal(driver: &Driver, endpoint: Option<&Rc<EndpointState>>, peer: Pee
     }
 }
 
-pub(super) fn closed(driver: &Driver, peer: Peer, reason: CloseReason) {
+/// Counts and logs the end of a client's connection. Ordinary and repeated reasons are logged only
+/// at `debug`.
+pub(super) fn report_closed(driver: &Driver, peer: Peer, reason: CloseReason) {
     driver.metrics.connection_closed(reason);
     driver.events.refusals().note_closed(reason, peer);
     let name = reason.name();
@@ -214,7 +219,7 @@ pub(super) fn closed(driver: &Driver, peer: Peer, reason: CloseReason) {
 }
 
 /// Waits for the first bytes. Returns what an HTTP connection asks for, or `None` for ZMTP.
-async fn detect(
+async fn detect_protocol(
     driver: &Driver,
     stream: &TcpStream,
     serves_http: bool,
@@ -242,6 +247,7 @@ async fn detect(
     }
 }
 
+/// Performs the ZMTP handshake with a client, and checks its key, permissions and socket type.
 async fn shake_hands(
     driver: &Driver,
     mut transport: Transport,
@@ -273,7 +279,7 @@ async fn shake_hands(
 
         let pending = pass_drain(driver, pending, &mut stream, endpoint).await?;
         let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
-        if let Some((right, name)) = rule.and_then(|rule| denied(&rule, &pending)) {
+        if let Some((right, name)) = rule.and_then(|rule| find_denied_name(&rule, &pending)) {
             count_denial(driver, peer, right, &name);
             let reason = right.denial(&name);
             pending.refuse(&mut stream, &reason).await?;
@@ -288,7 +294,7 @@ async fn shake_hands(
             mut remote,
             cipher,
             kind,
-        } = answer(driver, pending, &mut stream, endpoint).await?;
+        } = answer_handshake(driver, pending, &mut stream, endpoint).await?;
         if kind == ClientKind::Uplink
             && let Some(stream) = transport.stream()
         {
@@ -321,7 +327,7 @@ async fn shake_hands(
         Ok(Err(error)) => error,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
-    Err(refuse(driver, peer, endpoint, error).await)
+    Err(report_failed_handshake(driver, peer, endpoint, error).await)
 }
 
 /// Keeps out the sockets that a drain has disconnected. A client gets no answer to its handshake,
@@ -348,7 +354,7 @@ async fn pass_drain(
 }
 
 /// Reports a failed handshake.
-async fn refuse(
+async fn report_failed_handshake(
     driver: &Driver,
     peer: Peer,
     endpoint: Option<&Rc<EndpointState>>,
@@ -386,7 +392,7 @@ struct Accepted {
 }
 
 /// Accepts or refuses a client by its socket type.
-async fn answer(
+async fn answer_handshake(
     driver: &Driver,
     pending: Pending,
     stream: &mut impl Io,
@@ -440,7 +446,7 @@ async fn answer(
 
 /// The topic or queue that a client names in its READY command, if the client has no permission for
 /// it.
-fn denied(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
+fn find_denied_name(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
     for (right, property) in [(Right::Publish, TOPIC), (Right::Push, QUEUE)] {
         if let Some(name) = pending.property(property)
             && !rule.allows(right, &name)

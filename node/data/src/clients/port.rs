@@ -13,6 +13,8 @@ use super::listen;
 use crate::driver::Driver;
 use crate::listen::{self as sockets, Bound, Listener};
 
+/// Accepts clients on the client port. Closes the port while a drain pauses it, and then binds
+/// `address` again.
 pub(crate) async fn serve_port(driver: Rc<Driver>, mut listener: Listener, address: SocketAddr) {
     loop {
         driver.note_listening(true);

@@ -22,7 +22,7 @@ use zmesh_core::mesh::ClientId;
 
 use self::ahead::ReadAhead;
 use self::alarm::Alarm;
-use self::lifecycle::{profile, report_disconnected, subscription};
+use self::lifecycle::{encode_subscription, profile, report_disconnected};
 use self::pongs::PAUSED_PONG_EVERY;
 use super::adapter::{Export, Import};
 use super::listener::Established;
@@ -130,14 +130,16 @@ pub(super) async fn run(driver: &Driver, established: Established) -> CloseReaso
         session.identity = remote.identity;
     }
     driver.clients.borrow_mut().insert(session.id, info);
-    session.enter();
+    session.register_with_core();
     if established.is_lossy {
         driver.handle(Input::ClientLossy(session.id));
     }
 
     if session.kind == ClientKind::Publisher {
         for prefix in config.map_or(vec![""], Endpoint::program_prefixes) {
-            session.pipe.queue(subscription(remote.minor, prefix));
+            session
+                .pipe
+                .queue(encode_subscription(remote.minor, prefix));
         }
     }
 
@@ -173,6 +175,8 @@ pub(super) async fn run(driver: &Driver, established: Established) -> CloseReaso
 }
 
 impl<'a> Session<'a> {
+    /// Creates the session of a client whose handshake is complete. The core does not know the
+    /// client until [`Self::register_with_core`] is called.
     fn new(
         driver: &'a Driver,
         id: ClientId,
@@ -190,9 +194,9 @@ impl<'a> Session<'a> {
             id,
             peer: info.peer,
             endpoint: endpoint.cloned(),
-            import: endpoint.and_then(|it| Import::of(&it.config)),
+            import: endpoint.and_then(|it| Import::for_endpoint(&it.config)),
             export: endpoint.and_then(|endpoint| {
-                let export = Export::of(&endpoint.config)?;
+                let export = Export::for_endpoint(&endpoint.config)?;
                 Some(export.with_former(endpoint.former.take()))
             }),
             handle: Rc::clone(&info.handle),
@@ -210,7 +214,7 @@ impl<'a> Session<'a> {
             replies_before: None,
             contested: match endpoint {
                 Some(endpoint) if info.kind == ClientKind::Publisher => {
-                    endpoint.config.contested(&driver.me.host)
+                    endpoint.config.failover_key(&driver.me.host)
                 }
                 _ => None,
             },
@@ -251,7 +255,7 @@ impl<'a> Session<'a> {
             let fits = self.reservation.may_grow()?;
             self.is_read = !self.is_throttled && fits;
 
-            let may_have_more = !self.fill()?.is_exhausted;
+            let may_have_more = !self.fill_write_queue()?.is_exhausted;
             let is_written = self.pipe.write();
             if is_written.is_err() {
                 self.read_rest().await?;
@@ -259,7 +263,7 @@ impl<'a> Session<'a> {
             let is_written = is_written?;
 
             self.handle_input(connection::Input::Written)?;
-            if is_written && may_have_more && self.fill()?.has_messages {
+            if is_written && may_have_more && self.fill_write_queue()?.has_messages {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
                     tokio::task::yield_now().await;
@@ -294,7 +298,7 @@ impl<'a> Session<'a> {
                     self.reservation.check(may_read)?;
                 }
                 _ = pong_timer.tick(), if !self.is_read => self.answer_while_paused()?,
-                () = alarm.until(deadline, driver) => {
+                () = alarm.sleep_until(deadline, driver) => {
                     self.handle_input(connection::Input::Timeout)?;
                 }
             }

@@ -76,6 +76,8 @@ const PAIR: &str = "a PAIR socket needs a [[tunnel]], which passes its connectio
 const ROUTER: &str = "a ROUTER socket needs an [[endpoint]] if it sends one reply to each request, \
                       or else a [[tunnel]]";
 
+/// The kind of a client on the client port, or why it is refused. REP and PULL sockets must name
+/// their service or queue in the user name.
 fn on_client_port(socket: SocketType, username: Option<&[u8]>) -> Result<ClientKind, String> {
     match (socket, name_in(socket, username)) {
         (Pub | XPub, _) => Ok(ClientKind::Publisher),

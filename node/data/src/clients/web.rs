@@ -7,7 +7,9 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
-use super::listener::{Established, await_ready, closed, note_denied_work, serve_zmtp, work_of};
+use super::listener::{
+    Established, await_ready, note_denied_work, report_closed, serve_zmtp, work_of,
+};
 use super::session;
 use super::socket_types::admit;
 use crate::auth::Grant;
@@ -35,16 +37,18 @@ async fn serve_uplink(driver: Rc<Driver>, uplink: WebUplink) {
     let _permit = uplink.permit;
     let transport = Transport::WebSocket(uplink.bridge);
     if let Err(reason) = serve_zmtp(&driver, transport, peer, None).await {
-        closed(&driver, peer, reason);
+        report_closed(&driver, peer, reason);
     }
 }
 
 async fn serve_client(driver: Rc<Driver>, client: WebClient) {
     let peer = Peer::Tcp(client.peer);
     let _permit = Arc::clone(&client.permit);
-    closed(&driver, peer, serve(&driver, client).await);
+    report_closed(&driver, peer, serve(&driver, client).await);
 }
 
+/// Admits or refuses a web client, answers its HTTP handler, and runs its session. Returns why the
+/// connection has ended.
 async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
     let closer = client.local.closer();
     let Checked {

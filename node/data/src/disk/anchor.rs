@@ -23,7 +23,7 @@ impl Anchor {
 
     /// Copies the file durably to `path`, by way of `temporary`, and then holds the copy open. The
     /// file must not be written meanwhile.
-    pub(super) fn copy(
+    pub(super) fn copy_to(
         &mut self,
         temporary: &Path,
         path: &Path,

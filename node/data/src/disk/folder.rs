@@ -16,7 +16,7 @@ use zmesh_core::disk::Rows;
 use zmesh_core::mesh::OwnLoss;
 
 use self::commits::Unfolded;
-use self::refusals::{check_commits, check_stamp, damaged, unusable, with_bad_sectors};
+use self::refusals::{check_commits, check_stamp, damaged, unusable_error, with_bad_sectors};
 use super::anchor::Anchor;
 use super::checksums::Checked;
 use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
@@ -97,7 +97,7 @@ impl Folder {
             file: None,
             anchor: None,
             is_damaged: false,
-            lock: lock(path)?,
+            lock: lock_folder(path)?,
             file_bytes: 0,
             row_bytes: 0,
             limits: Limits::of_process(memory),
@@ -118,14 +118,14 @@ impl Folder {
 
         let data = path.join(DATA);
         let memory = folder.limits.to_check_in(path);
-        let witnessed = witnessed(&folder.lock);
+        let witnessed = read_commit_count(&folder.lock);
         let mut commits = witnessed.unwrap_or(0);
         let mut rows = Rows::of_members(folder.members.clone());
         let opened = match folder.with_all_room(|it| read(&data, memory, &it.progress)) {
             Ok((file, loaded)) => {
                 check_stamp(path, &folder.stamp, loaded.stamp.as_ref())?;
                 commits = check_commits(path, &loaded, witnessed, folder.is_replicated)?;
-                let adopted = folder.adopt(file, loaded, commits);
+                let adopted = folder.adopt_database(file, loaded, commits);
                 adopted.map(|it| rows = it)
             }
             Err(FileError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {
@@ -136,7 +136,7 @@ impl Folder {
                          replicas, add your last backup with `zmesh restore`"
                     );
                 }
-                folder.with_reserve(Self::create)
+                folder.with_reserve(Self::create_database)
             }
             Err(FileError::Damaged(why)) if folder.is_replicated => folder.replace_damaged(&why),
             Err(error @ FileError::Damaged(_)) => return Err(damaged(&data, &error)),
@@ -150,17 +150,22 @@ impl Folder {
             }
             Ok(Anchor::open(&data)?)
         });
-        folder.anchor = Some(anchor.map_err(|error| unusable(&data, &error))?);
+        folder.anchor = Some(anchor.map_err(|error| unusable_error(&data, &error))?);
 
         let has_new_loss = folder.stamp.commits < commits;
         let recalled = folder.recall_loss(has_new_loss, &mut rows);
-        recalled.map_err(|error| unusable(&data, &error))?;
+        recalled.map_err(|error| unusable_error(&data, &error))?;
         rows.put_in_order();
         Ok((folder, rows))
     }
 
     /// Takes over this node's database, which should have `commits` commits. Returns its rows.
-    fn adopt(&mut self, file: DataFile, loaded: Loaded, commits: u64) -> Result<Rows, FileError> {
+    fn adopt_database(
+        &mut self,
+        file: DataFile,
+        loaded: Loaded,
+        commits: u64,
+    ) -> Result<Rows, FileError> {
         self.stamp.commits = loaded.commits();
         if commits > self.stamp.commits {
             tracing::error!(
@@ -186,7 +191,7 @@ impl Folder {
     }
 
     /// Creates an empty database.
-    fn create(&mut self) -> Result<(), FileError> {
+    fn create_database(&mut self) -> Result<(), FileError> {
         let new = self.path.join(NEW);
         let data = self.path.join(DATA);
         let file = DataFile::create_with(&new, Checked::All, &self.progress)?;
@@ -211,7 +216,7 @@ impl Folder {
             "the data file is damaged, and was set aside: replicas take its place. Check the disk, \
              and remove the file when the other nodes are back"
         );
-        self.with_reserve(Self::create)
+        self.with_reserve(Self::create_database)
     }
 
     /// Saves stale rows as a backup. While the node was away, their tasks may have been finished or
@@ -249,6 +254,8 @@ impl Folder {
         self.note_replicas(batch)
     }
 
+    /// Refills the reserve and then commits, so that the rows cannot use the reserve's space. If
+    /// the disk is full, closes the write-ahead log and tries once more.
     pub(super) fn commit_beside_reserve(&mut self, rows: &Rows) -> Result<(), FileError> {
         let commit = |folder: &mut Self| {
             folder.reserve.refill()?;
@@ -297,7 +304,7 @@ impl Folder {
 
     /// Shrinks the database on a full disk. The file is sparse, so even reusing its free pages
     /// could otherwise fail, and the reserve could never be refilled.
-    pub(super) fn reclaim(&mut self) -> Result<(), FileError> {
+    pub(super) fn reclaim_space(&mut self) -> Result<(), FileError> {
         let is_mostly_free = self.row_bytes < allocated_bytes(&self.path.join(DATA)) / 4;
         let share = if is_mostly_free {
             0.0
@@ -313,7 +320,7 @@ impl Folder {
 
     /// Fills the reserve, and writes the files with the names and the limits, as far as space
     /// allows.
-    pub(super) fn complete(&mut self) {
+    pub(super) fn write_auxiliary_files(&mut self) {
         for (file, name) in [(NAME, &self.stamp.name), (CLUSTER, &self.stamp.cluster)] {
             let path = self.path.join(file);
             if name_in(&path).as_ref() != Some(name) {
@@ -321,7 +328,8 @@ impl Folder {
             }
         }
         self.limits.note_in(&self.path);
-        self.reserve.fit(self.free_bytes().unwrap_or(u64::MAX));
+        self.reserve
+            .fit_to_free_space(self.free_bytes().unwrap_or(u64::MAX));
     }
 
     pub(super) fn is_migrating(&self) -> bool {
@@ -426,7 +434,7 @@ fn read(path: &Path, memory: Limits, progress: &Progress) -> Result<(DataFile, L
     read().map_err(with_bad_sectors)
 }
 
-fn lock(folder: &Path) -> Result<File, FolderError> {
+fn lock_folder(folder: &Path) -> Result<File, FolderError> {
     let open = || {
         let mut builder = DirBuilder::new();
         #[cfg(unix)]
@@ -439,11 +447,11 @@ fn lock(folder: &Path) -> Result<File, FolderError> {
         options.read(true).write(true).create(true).truncate(false);
         options.open(folder.join(LOCK))
     };
-    let file = open().map_err(|error| unusable(folder, &error.into()))?;
+    let file = open().map_err(|error| unusable_error(folder, &error.into()))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(unusable(folder, &FileError::InUse)),
-        Err(TryLockError::Error(error)) => Err(unusable(folder, &error.into())),
+        Err(TryLockError::WouldBlock) => Err(unusable_error(folder, &FileError::InUse)),
+        Err(TryLockError::Error(error)) => Err(unusable_error(folder, &error.into())),
     }
 }
 
@@ -451,14 +459,14 @@ fn lock(folder: &Path) -> Result<File, FolderError> {
 pub(super) fn witnessed_for(database: &Path) -> Option<u64> {
     let lock = File::open(database.with_file_name(LOCK)).ok()?;
     if database.ends_with(DATA) {
-        witnessed(&lock)
+        read_commit_count(&lock)
     } else {
         None
     }
 }
 
 /// The number of commits in the lock file, or `None` if the number is missing or damaged.
-fn witnessed(mut lock: &File) -> Option<u64> {
+fn read_commit_count(mut lock: &File) -> Option<u64> {
     let mut bytes = [[0; 8]; 2];
     let is_read = lock.read_exact(bytes.as_flattened_mut()).is_ok();
     match bytes.map(u64::from_be_bytes) {

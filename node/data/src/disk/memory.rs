@@ -98,6 +98,7 @@ impl Estimate {
         }
     }
 
+    /// Adds the memory that one stored row needs, both lasting and at the peak.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
         let bytes = (key.len() + value.len()) as u64;
         let topic = &key[..key.len().saturating_sub(RANK_BYTES)];

@@ -40,7 +40,7 @@ impl Change<'_> {
     /// The cost of folding this change, where a single row counts as 1. The keys of a run of
     /// finished tasks differ only in their last number, and erasing such a range takes a quarter of
     /// the time of erasing its rows one by one.
-    fn work(self) -> usize {
+    fn fold_cost(self) -> usize {
         if let Self::EraseRange(from, to) = self
             && let Some((queue, first)) = from.split_last_chunk()
             && let Some((same, end)) = to.split_last_chunk()
@@ -113,7 +113,7 @@ impl Record {
         let mut rest = &bytes[..];
         let mut work = 0;
         while !rest.is_empty() {
-            work = take_change(&mut rest)?.work().saturating_add(work);
+            work = take_change(&mut rest)?.fold_cost().saturating_add(work);
         }
         Some(Self {
             number,

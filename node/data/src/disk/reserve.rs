@@ -34,7 +34,7 @@ impl Reserve {
     }
 
     /// Adapts the size of the reserve to the free space.
-    pub(super) fn fit(&mut self, free_bytes: u64) {
+    pub(super) fn fit_to_free_space(&mut self, free_bytes: u64) {
         self.bytes = size(&self.path);
         let free = free_bytes.saturating_add(self.bytes);
         let share = (free / 8).clamp(MIN_BYTES, MAX_BYTES).min(free / 2);

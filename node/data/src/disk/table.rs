@@ -149,6 +149,8 @@ fn size(key: &[u8], value: &[u8]) -> i64 {
     (key.len() + value.len()) as i64
 }
 
+/// Inserts the rows in key order, using a cursor for runs of new neighbouring keys. Returns by how
+/// many bytes the keys and values in the table have grown.
 fn insert(table: &mut Table<'_>, puts: &Puts) -> Result<i64, Error> {
     let mut growth = puts.bytes.len() as i64;
     let mut rows: Vec<_> = puts.iter().collect();

@@ -106,6 +106,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
+    /// Inspects the folder, and starts the disk thread, which owns the folder from then on.
     pub(crate) fn start(
         folder: Folder,
         views: watch::Receiver<Arc<View>>,
@@ -175,6 +176,7 @@ impl Writer {
         Some(verified)
     }
 
+    /// The disk's status, including how long the current write has made no progress.
     pub(crate) fn report(&self) -> report::Disk {
         let status = lock(&self.status);
         // The wait starts again with each part that the disk completes.
@@ -244,14 +246,14 @@ impl DiskThread {
             } else {
                 INSPECT_EVERY
             };
-            match self.next_job(pause).map(|job| self.complete(job)) {
+            match self.next_job(pause).map(|job| self.write_until_synced(job)) {
                 Ok(None) | Err(RecvTimeoutError::Disconnected) => break,
                 _ => self.inspect_if_due(),
             }
         }
 
         self.members.update();
-        self.verify();
+        self.verify_folder();
         if let Err(error) = self.folder.close_wal() {
             tracing::warn!(%error, "cannot fold the write-ahead log: the next start does that");
         }
@@ -262,7 +264,7 @@ impl DiskThread {
             match self.jobs.recv_timeout(timeout)? {
                 Command::Write(job) => return Ok(*job),
                 Command::Verify(done) => {
-                    self.verify();
+                    self.verify_folder();
                     let _ = done.send(());
                 }
             }
@@ -270,7 +272,7 @@ impl DiskThread {
     }
 
     /// Checks for removed or overwritten files, which even an idle node must notice.
-    fn verify(&mut self) {
+    fn verify_folder(&mut self) {
         if let Err(error) = self.folder.verify() {
             self.note_failure(&error);
         }
@@ -280,18 +282,18 @@ impl DiskThread {
     }
 
     /// Repeats a batch until it is synced. Returns `None` if the node has stopped.
-    fn complete(&mut self, (mut batch, mut done): Job) -> Option<()> {
+    fn write_until_synced(&mut self, (mut batch, mut done): Job) -> Option<()> {
         loop {
             let start = Instant::now();
             self.folder.progress().take_written();
             match self.write(&mut batch) {
                 Ok(true) => {
                     self.note_success(start);
-                    return done.send(self.written(false)).ok();
+                    return done.send(self.write_result(false)).ok();
                 }
                 Ok(false) => {
                     self.sleep(ERASE_EVERY)?;
-                    done.send(self.written(true)).ok()?;
+                    done.send(self.write_result(true)).ok()?;
                     let later;
                     (later, done) = self.next_job(Duration::MAX).ok()?;
                     batch.absorb(later);
@@ -311,7 +313,7 @@ impl DiskThread {
         matches!(ended, Err(RecvTimeoutError::Timeout)).then_some(())
     }
 
-    fn written(&self, is_full: bool) -> Written {
+    fn write_result(&self, is_full: bool) -> Written {
         Written {
             is_full,
             room_bytes: self.room_bytes,
@@ -350,7 +352,7 @@ impl DiskThread {
 
         if std::mem::take(&mut self.has_erased) {
             // Ignore errors: the batch may fit anyway, and otherwise its write reports the error.
-            let _ = self.folder.reclaim();
+            let _ = self.folder.reclaim_space();
         }
         self.try_whole(batch)
     }
@@ -423,8 +425,8 @@ impl DiskThread {
 
     fn inspect_folder(&mut self) {
         self.inspected_at = Instant::now();
-        self.verify();
-        self.folder.complete();
+        self.verify_folder();
+        self.folder.write_auxiliary_files();
         self.room_bytes = self.folder.room_bytes();
         let free = self.folder.free_bytes();
         let files = self.folder.set_aside_files() as u64;

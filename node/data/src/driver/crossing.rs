@@ -70,7 +70,7 @@ impl<'a> Crossing<'a> {
     /// The description that an endpoint sends to its peer, in case the peer is a node of another
     /// mesh: the direction as the peer sees it, this cluster's name, and the prefixes. A zero byte
     /// ends each field.
-    pub(crate) fn describe(endpoint: &Endpoint, cluster: &str) -> String {
+    pub(crate) fn encode_description(endpoint: &Endpoint, cluster: &str) -> String {
         let Some(direction) = Direction::of(endpoint) else {
             return String::new();
         };
@@ -84,8 +84,8 @@ impl<'a> Crossing<'a> {
     }
 
     /// Announces the topics that an endpoint of another mesh has described. See
-    /// [`Crossing::describe`].
-    pub(crate) fn mirror(driver: &'a Driver, description: &[u8]) -> Option<Self> {
+    /// [`Crossing::encode_description`].
+    pub(crate) fn from_description(driver: &'a Driver, description: &[u8]) -> Option<Self> {
         let description = str::from_utf8(description)
             .ok()
             .filter(|it| it.len() <= MAX_DESCRIPTION_BYTES)?;

@@ -108,7 +108,9 @@ impl Driver {
         self.announce_step();
     }
 
-    pub(super) fn perform(&self, act: Act) {
+    /// Carries out a step of the drain: announces the hand-off, signals the end of the drain, or
+    /// applies the step to the clients' connections.
+    pub(super) fn perform_drain_act(&self, act: Act) {
         tracing::debug!(?act, "a step of the drain has ended");
         match act {
             Act::AnnounceHandOff => self.gossip.set_handed_off(),
@@ -130,7 +132,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn connections(&self, core: &Core, now: Time) -> Connections {
+    pub(super) fn connection_summary(&self, core: &Core, now: Time) -> Connections {
         let clients = self.clients.borrow();
         let endpoints = self.endpoints.borrow();
         let all = clients.values().map(|it| it.connection.borrow());

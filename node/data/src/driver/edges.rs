@@ -67,7 +67,7 @@ impl Driver {
             let all = core
                 .known_edges()
                 .into_iter()
-                .map(|it| describe(&core.waits_of(&it), it));
+                .map(|it| describe_edge(&core.waits_of(&it), it));
             (Vec::from_iter(all), core.uplink())
         });
         let is_online = |it: &report::Edge| it.state == "online";
@@ -106,6 +106,7 @@ impl Driver {
         }
     }
 
+    /// Emits the event for an edge that has come online, gone offline, or connected twice.
     pub(super) fn report_edge(&self, change: EdgeChange, edge: KnownEdge) {
         // The edge chooses its own name and version, so they may contain unprintable characters.
         let [name, version] = [edge.name, edge.version].map(|it| printable(&it));
@@ -127,6 +128,8 @@ impl Driver {
         self.events.emit(kind, &name, &text, &fields);
     }
 
+    /// Builds the uplink's report. Only the node that holds the uplink reports broken routes, and
+    /// the last error appears only while no node holds it.
     fn describe_uplink(&self, status: UplinkStatus) -> report::Uplink {
         let (holder, hub_node) = status.route.unzip();
         let is_holder = holder == Some(self.me.instance);
@@ -139,7 +142,7 @@ impl Driver {
             hub_node,
             holder: is_holder,
             rtt_us: status.round_trip.map(|it| it.as_micros() as u64),
-            backlog: backlog(status.backlog, status.messages),
+            backlog: describe_backlog(status.backlog, status.messages),
             waiting: status.waits.iter().map(describe_wait).collect(),
             broken_routes: if is_holder {
                 uplink.broken_routes.clone()
@@ -161,7 +164,7 @@ impl Driver {
     }
 }
 
-fn describe(waits: &[Wait], edge: KnownEdge) -> report::Edge {
+fn describe_edge(waits: &[Wait], edge: KnownEdge) -> report::Edge {
     report::Edge {
         name: edge.name,
         client: Some(edge.client).filter(|it| !it.is_empty()),
@@ -169,7 +172,7 @@ fn describe(waits: &[Wait], edge: KnownEdge) -> report::Edge {
         version: edge.version,
         node: edge.node,
         last_contact_seconds: edge.silence.as_secs_f64(),
-        backlog: backlog(edge.backlog, Wait::messages_to_hub(waits)),
+        backlog: describe_backlog(edge.backlog, Wait::messages_to_hub(waits)),
         waiting: waits.iter().map(describe_wait).collect(),
     }
 }
@@ -178,7 +181,7 @@ fn state(is_online: bool) -> String {
     if is_online { "online" } else { "offline" }.into()
 }
 
-fn backlog(backlog: Backlog, messages: u64) -> report::EdgeBacklog {
+fn describe_backlog(backlog: Backlog, messages: u64) -> report::EdgeBacklog {
     report::EdgeBacklog {
         tasks: backlog.tasks,
         values: backlog.values,

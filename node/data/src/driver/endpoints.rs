@@ -65,7 +65,7 @@ impl EndpointState {
     }
 
     /// Sets the state. Returns whether it has changed.
-    pub(crate) fn enter(&self, state: State, now: Time) -> bool {
+    pub(crate) fn set_state(&self, state: State, now: Time) -> bool {
         let is_new = self.state() != state;
         if is_new {
             self.state.set(state);

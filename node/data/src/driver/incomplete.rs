@@ -22,6 +22,9 @@ const SMALL_BYTES: usize = 64 << 10;
 const MEDIUM_BYTES: usize = 1 << 20;
 const MEDIUM_BUDGETS: usize = 3;
 
+/// A restricted client may use the budget divided by this number.
+const RESTRICTED_FRACTION: usize = 4;
+
 /// The maximum size of one read while clients wait. A new message can take no more memory than this
 /// before its size is known.
 const READ_BYTES: usize = 16 << 10;
@@ -87,6 +90,7 @@ impl Incomplete {
 }
 
 impl<'a> Reservation<'a> {
+    /// Creates an empty reservation. `is_restricted` gives the client a smaller budget.
     pub(crate) fn new(all: &'a Incomplete, is_restricted: bool) -> Self {
         Self {
             all,
@@ -175,7 +179,7 @@ impl<'a> Reservation<'a> {
     /// Whether the node may read from the client. Fails if the client would have to wait, but the
     /// waiting clients alone already take too much memory.
     pub(crate) fn may_grow(&mut self) -> Result<bool, CloseReason> {
-        let fits = !self.counts() || self.fits()?;
+        let fits = !self.counts() || self.fits_budget()?;
         if !fits || (self.is_throttled && self.is_large()) {
             self.was_paused = true;
         }
@@ -183,7 +187,7 @@ impl<'a> Reservation<'a> {
         Ok(fits)
     }
 
-    fn fits(&self) -> Result<bool, CloseReason> {
+    fn fits_budget(&self) -> Result<bool, CloseReason> {
         let held = self.all.held.borrow();
         let oldest = match held.first_key_value() {
             Some((&number, &bytes)) if number != self.number => bytes,
@@ -192,7 +196,12 @@ impl<'a> Reservation<'a> {
         };
 
         let others = self.all.bytes.get() - oldest - self.bytes;
-        let budget = self.all.budget / if self.is_restricted { 4 } else { 1 };
+        let budget = self.all.budget
+            / if self.is_restricted {
+                RESTRICTED_FRACTION
+            } else {
+                1
+            };
         let limit = match self.need {
             ..=MEDIUM_BYTES => MEDIUM_BUDGETS * budget,
             _ => budget,

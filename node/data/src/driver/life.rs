@@ -39,10 +39,11 @@ impl Driver {
         abandoned
     }
 
+    /// Polls the node's life cycle until it has no more events, and acts on each of them.
     pub(crate) fn poll_life(&self) {
         let mut life = self.life.borrow_mut();
         while let Some(event) =
-            self.input(|core, now| life.poll(core, |core| self.connections(core, now), now))
+            self.input(|core, now| life.poll(core, |core| self.connection_summary(core, now), now))
         {
             match event {
                 Event::Joined { is_complete: false } => tracing::warn!(
@@ -60,12 +61,13 @@ impl Driver {
                     self.uplink.borrow().joined.notify_one();
                 }
                 Event::Ready => self.become_ready(),
-                Event::Drain(act) => self.perform(act),
+                Event::Drain(act) => self.perform_drain_act(act),
                 _ => {}
             }
         }
     }
 
+    /// Moves the node from `Joining` to `Ready`, and emits the event. Does nothing in other phases.
     pub(crate) fn become_ready(&self) {
         self.phase_sender.send_if_modified(|phase| {
             let is_joining = *phase == Phase::Joining;
@@ -86,6 +88,8 @@ impl Driver {
     }
 }
 
+/// Logs a change in whether or why this node owns data. `is_deaf` means that no gossip arrives,
+/// although the links work.
 fn log_role(old: Role, new: Role, is_deaf: bool) {
     let what = if new.owns {
         "this node owns data only because no other can"

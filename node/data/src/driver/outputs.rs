@@ -30,6 +30,7 @@ const EVICTING: &str = "the last values exceed kept-size, so new ones evict the 
                         been silent longest: raise kept-size, or set keep-for or when-full";
 
 impl Driver {
+    /// Carries out one output of the core, for example by waking the task that it concerns.
     pub(super) fn act_on(&self, core: &Core, output: Output) {
         match output {
             Output::Client(id) => self.wake_client(id),

@@ -21,13 +21,22 @@ pub(super) const SEALED_BYTES: usize = 512 << 20;
 /// The budget of the data on its way to and from edges.
 const UPLINK_BYTES: usize = 512 << 20;
 
-pub(super) fn limits(config: &NodeConfig) -> core::Limits {
+// Each of these budgets may take the node's memory divided by its fraction.
+const CONNECTION_FRACTION: usize = 16;
+const QUEUES_FRACTION: usize = 4;
+const UNUSED_QUEUES_FRACTION: usize = 16;
+const SHARED_FRACTION: usize = 32;
+const DEAD_FRACTION: usize = 32;
+const UNCOMMITTED_FRACTION: usize = 32;
+
+/// Derives the core's limits from the settings, and fits the defaults to the node's memory.
+pub(super) fn core_limits(config: &NodeConfig) -> core::Limits {
     let limits = &config.limits;
     let requests = services::Limits::default();
     let tasks = queues::Limits::default();
     // The budget of one client or link must have room for the largest message.
     let one_message = |default: usize| {
-        let fitted = config.fitted(default, 16);
+        let fitted = config.fitted(default, CONNECTION_FRACTION);
         default.min(fitted.max(limits.max_message_bytes))
     };
     let queue_bytes = queues::Limits::EMPTY_QUEUE_BYTES;
@@ -47,16 +56,16 @@ pub(super) fn limits(config: &NodeConfig) -> core::Limits {
             ..requests
         },
         queues: queues::Limits {
-            queues: config.fitted(tasks.queues * queue_bytes, 4) / queue_bytes,
-            unused_queues: config.fitted(usize::MAX, 16) / queue_bytes,
+            queues: config.fitted(tasks.queues * queue_bytes, QUEUES_FRACTION) / queue_bytes,
+            unused_queues: config.fitted(usize::MAX, UNUSED_QUEUES_FRACTION) / queue_bytes,
             all_bytes: limits.tasks_budget_bytes,
             shared_bytes: if has_fitted_budget {
-                config.fitted(tasks.all_bytes, 32)
+                config.fitted(tasks.all_bytes, SHARED_FRACTION)
             } else {
                 tasks.shared_bytes
             },
-            all_dead_bytes: config.fitted(tasks.all_dead_bytes, 32),
-            uncommitted_bytes: config.fitted(tasks.uncommitted_bytes, 32),
+            all_dead_bytes: config.fitted(tasks.all_dead_bytes, DEAD_FRACTION),
+            uncommitted_bytes: config.fitted(tasks.uncommitted_bytes, UNCOMMITTED_FRACTION),
             client_bytes: one_message(tasks.client_bytes),
             ..tasks
         },
@@ -74,7 +83,7 @@ pub fn apply(config: &NodeConfig, core: &mut Core, now: Time) {
         services: &config.service_rules,
         queues: &config.work_queue_rules,
     };
-    core.configure_edges(edges(config));
+    core.configure_edges(edge_settings(config));
     core.set_uplink_ping(config.uplink.ping_every());
     core.set_doubts_disk(config.doubts_disk);
     core.handle(Input::Memory(config.memory_limit), now);
@@ -83,7 +92,7 @@ pub fn apply(config: &NodeConfig, core: &mut Core, now: Time) {
     core.handle(Input::Rules(rules), now);
 }
 
-fn edges(config: &NodeConfig) -> core::EdgeSettings {
+fn edge_settings(config: &NodeConfig) -> core::EdgeSettings {
     let uplink = &config.uplink;
     let is_named = uplink.is_edge()
         && config.cluster != NodeConfig::named("").cluster
@@ -124,7 +133,7 @@ mod tests {
     fn half_a_gibibyte_holds_60_000_tasks_of_a_kibibyte_and_all_queues() {
         let mut config = NodeConfig::named("a");
         config.fit_to_memory(512 << 20);
-        let queues = limits(&config).queues;
+        let queues = core_limits(&config).queues;
         assert!(queues.all_bytes >= 60_000 * (1024 + 9 + 128));
         let others = (queues.shared_bytes, queues.queues, queues.unused_queues);
         assert_eq!(others, (16 << 20, 10_000, 4096));

@@ -21,7 +21,7 @@ pub(super) async fn run(
 ) {
     let serve = async {
         let listener = bind(&driver, &endpoint, bound).await;
-        endpoint.enter(State::Listening, driver.now());
+        endpoint.set_state(State::Listening, driver.now());
         clients::listen(Rc::clone(&driver), listener, Some(Rc::clone(&endpoint))).await;
     };
     // A program that the drain disconnects must find the port closed.
@@ -48,7 +48,7 @@ pub(super) async fn bind(
             None => spawn_blocking(move || Bound::of(&config)).await,
         };
         let attempt = attempt.unwrap_or_else(|error| Err(error.to_string()));
-        match attempt.and_then(|bound| register(endpoint, bound)) {
+        match attempt.and_then(|bound| register_listener(endpoint, bound)) {
             Ok(listener) => return listener,
             Err(error) => report_error(driver, endpoint, error),
         }
@@ -57,7 +57,8 @@ pub(super) async fn bind(
     }
 }
 
-fn register(endpoint: &EndpointState, bound: Bound) -> Result<Listener, String> {
+/// Registers a bound socket with the runtime, records the endpoint's actual port, and logs it.
+fn register_listener(endpoint: &EndpointState, bound: Bound) -> Result<Listener, String> {
     let config = &endpoint.config;
     let tcp = bound.tcp_address();
     let listener = bound.register().map_err(|error| error.to_string())?;

@@ -91,7 +91,7 @@ pub(super) async fn run(
     let count = config.credit.unwrap_or(ENDPOINT_CREDIT).min(MAX_UNUSED);
     let dialers: Vec<JoinHandle<()>> = (0..count).map(start).collect();
 
-    let address = config.contested(&driver.me.host);
+    let address = config.failover_key(&driver.me.host);
     if let Some(address) = &address {
         driver.input(|core, now| core.endpoints(now).stand(address));
     }
@@ -156,8 +156,8 @@ async fn assign_duty(
         // see one long outage.
         let is_down = if is_elected { is_new } else { is_unreached };
         if is_down {
-            endpoint.enter(State::Down, driver.now());
-        } else if !is_elected && endpoint.enter(State::Standby, driver.now()) {
+            endpoint.set_state(State::Down, driver.now());
+        } else if !is_elected && endpoint.set_state(State::Standby, driver.now()) {
             tracing::info!(endpoint = %endpoint.config, "an endpoint is passive");
         }
         sleep(ELECTION_EVERY).await;
@@ -165,6 +165,7 @@ async fn assign_duty(
 }
 
 impl Dialer {
+    /// Connects whenever `duty` asks for it, and retries after failures with a growing pause.
     async fn run(mut self, mut duty: watch::Receiver<Duty>) {
         let driver = Rc::clone(&self.driver);
         let mut pause = FIRST_PAUSE;
@@ -196,9 +197,9 @@ impl Dialer {
             match failure {
                 Some(Failure::Absent(error)) => {
                     pause = FIRST_PAUSE;
-                    self.report(error);
+                    self.report_failure(error);
                 }
-                Some(Failure::Lasting(error)) => self.report(error),
+                Some(Failure::Lasting(error)) => self.report_failure(error),
                 None => continue,
             }
 
@@ -213,12 +214,12 @@ impl Dialer {
         }
     }
 
-    fn report(&self, error: String) {
+    fn report_failure(&self, error: String) {
         let driver = &self.driver;
         let endpoint = &self.endpoint;
         report_error(driver, endpoint, error);
         if endpoint.connections.get() == 0
-            && let Some(address) = endpoint.config.contested(&driver.me.host)
+            && let Some(address) = endpoint.config.failover_key(&driver.me.host)
         {
             driver.input(|core, now| core.endpoints(now).note_failure(&address));
         }
@@ -228,7 +229,7 @@ impl Dialer {
     async fn serve(&mut self, mut established: Established) -> Option<Failure> {
         let driver = Rc::clone(&self.driver);
         let endpoint = Rc::clone(&self.endpoint);
-        if endpoint.enter(State::Connected, driver.now()) {
+        if endpoint.set_state(State::Connected, driver.now()) {
             let peer = &established.peer;
             tracing::info!(endpoint = %endpoint.config, %peer, "an endpoint is connected");
         }
@@ -238,7 +239,7 @@ impl Dialer {
         let session = spawn_local(async move {
             let reason = clients::serve_dialed(&driver, established).await;
             if endpoint.connections.get() == 0 && endpoint.state() == State::Connected {
-                endpoint.enter(State::Down, driver.now());
+                endpoint.set_state(State::Down, driver.now());
             }
             reason
         });
@@ -271,7 +272,7 @@ impl Dialer {
         })?;
 
         let endpoint = &self.endpoint;
-        let description = Crossing::describe(&endpoint.config, &driver.me.cluster);
+        let description = Crossing::encode_description(&endpoint.config, &driver.me.cluster);
         let properties = [(ENDPOINT, description.as_bytes())];
         let own = clients::counterpart(endpoint.config.socket.unwrap_or(SocketType::Pub));
         let login = endpoint.config.login();
@@ -282,7 +283,8 @@ impl Dialer {
                 "no ZeroMQ socket answers at this address".into(),
             ));
         };
-        let (remote, cipher, metadata) = result.map_err(|error| self.explain(&error))?;
+        let (remote, cipher, metadata) =
+            result.map_err(|error| self.explain_handshake_error(&error))?;
 
         let admitted = clients::admit(Some(endpoint), &remote.socket_type, None);
         let socket_type = text::of(remote.socket_type.as_bytes());
@@ -305,7 +307,7 @@ impl Dialer {
             let _ = stream.socket().set_linger(Some(Duration::ZERO));
         }
 
-        let crossing = loops::announce(driver, &endpoint.config, &metadata).await?;
+        let crossing = loops::announce_topics(driver, &endpoint.config, &metadata).await?;
         let established = Established {
             is_lossy: remote.socket_type == "PUB",
             endpoint: Some(Rc::clone(endpoint)),
@@ -321,7 +323,8 @@ impl Dialer {
         Ok((established, crossing))
     }
 
-    fn explain(&self, error: &HandshakeError) -> Failure {
+    /// Turns a failed handshake into a failure whose text names the settings to check.
+    fn explain_handshake_error(&self, error: &HandshakeError) -> Failure {
         let is_encrypted = self.keys.is_some();
         let is_plain = self.endpoint.config.username.is_some();
         let remedy = match error {

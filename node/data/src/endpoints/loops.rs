@@ -25,7 +25,7 @@ const OWN_MESH: &str =
 
 /// Announces the topics of an endpoint, if `metadata` shows that its peer is a node. Fails if the
 /// topics would form a loop.
-pub(super) async fn announce<'a>(
+pub(super) async fn announce_topics<'a>(
     driver: &'a Driver,
     endpoint: &Endpoint,
     metadata: &[u8],

@@ -15,7 +15,7 @@ use tokio::task::spawn_local;
 use tokio::time::{interval, sleep};
 use zmesh_core::output::TunnelId;
 
-use self::connection::{carry, configure};
+use self::connection::{configure, serve_connection};
 use self::loops::{LOOP, fingerprint};
 use super::{REMOVAL_TIMEOUT, bind, connect};
 use crate::driver::{DrainPhase, Driver, EndpointState, Phase, State};
@@ -85,7 +85,7 @@ pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
         let driver = Rc::clone(&driver);
         spawn_local(async move {
             let id = next.id;
-            if let Err(error) = dial(&driver, id, &next.name, &next.client).await {
+            if let Err(error) = dial_server(&driver, id, &next.name, &next.client).await {
                 let at_node = |text| format!("at {}: {text}", driver.me.name);
                 driver.tunnel(|tunnels| {
                     match error {
@@ -99,7 +99,14 @@ pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
     }
 }
 
-async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result<(), DialError> {
+/// Connects to the server of the tunnel `name` for connection `id`, and serves the connection.
+/// Refuses unknown names and loops.
+async fn dial_server(
+    driver: &Driver,
+    id: TunnelId,
+    name: &str,
+    client: &str,
+) -> Result<(), DialError> {
     let offers_name =
         |it: &&Rc<EndpointState>| it.connects() && it.config.tunnel.as_deref() == Some(name);
     let tunnel = driver.endpoints.borrow().iter().find(offers_name).cloned();
@@ -110,28 +117,28 @@ async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result
     if tunnel.is_removed.get() {
         return Err(DialError::NoServer("the node is stopping".into()));
     } else if driver.tunnels.has_dialed(client) {
-        tunnel.enter(State::Down, driver.now());
-        report(driver, &tunnel, LOOP);
+        tunnel.set_state(State::Down, driver.now());
+        report_failure(driver, &tunnel, LOOP);
         return Err(DialError::Refused(LOOP));
     }
 
-    let permit = permit(driver).inspect_err(|error| report(driver, &tunnel, error));
+    let permit = permit(driver).inspect_err(|error| report_failure(driver, &tunnel, error));
     let _permit = permit.map_err(DialError::Refused)?;
     let connected = super::dial::dial(&tunnel.config.address, &mut Default::default()).await;
     let connected = connected.map_err(|it| format!("{it}: {}", connect::remedy(&it)));
     driver.tunnel(|it| it.handle_dialed(id, connected.is_ok()));
 
     let (stream, peer) = connected.map_err(|error| {
-        tunnel.enter(State::Down, driver.now());
-        report(driver, &tunnel, &error);
+        tunnel.set_state(State::Down, driver.now());
+        report_failure(driver, &tunnel, &error);
         DialError::NoServer(error)
     })?;
     if let Some(own) = fingerprint(driver, name, &stream, Role::Connect) {
         driver.tunnels.note_dialed(id, own);
     }
-    tunnel.enter(State::Connected, driver.now());
+    tunnel.set_state(State::Connected, driver.now());
     configure(&stream);
-    carry(driver, &tunnel, id, stream, peer).await;
+    serve_connection(driver, &tunnel, id, stream, peer).await;
     Ok(())
 }
 
@@ -145,7 +152,7 @@ async fn report_offer(driver: &Driver, tunnel: &EndpointState) {
             (_, 0) => State::Standby,
             _ => State::Connected,
         };
-        tunnel.enter(state, driver.now());
+        tunnel.set_state(state, driver.now());
         sleep(REPORT_EVERY).await;
     }
 }
@@ -160,15 +167,15 @@ async fn listen(driver: &Rc<Driver>, tunnel: &Rc<EndpointState>, bound: Option<B
                 let tunnel = Rc::clone(tunnel);
                 spawn_local(async move {
                     if let Err(error) = accept(&driver, &tunnel, stream, peer).await {
-                        report(&driver, &tunnel, error);
+                        report_failure(&driver, &tunnel, error);
                     }
                 });
             }
             _ = reports.tick() => {
                 if driver.tunnel(|it| it.server_of(name_of(tunnel))).is_some() {
-                    tunnel.enter(State::Listening, driver.now());
+                    tunnel.set_state(State::Listening, driver.now());
                 } else {
-                    tunnel.enter(State::Down, driver.now());
+                    tunnel.set_state(State::Down, driver.now());
                     tunnel.note_error(NO_SERVER.into(), driver.now());
                 }
             }
@@ -187,7 +194,7 @@ async fn accept(
     }
     let _permit = permit(driver)?;
     if let Some(id) = waiting::for_server(driver, tunnel, &stream, peer).await {
-        carry(driver, tunnel, id, stream, peer).await;
+        serve_connection(driver, tunnel, id, stream, peer).await;
     }
     Ok(())
 }
@@ -209,7 +216,7 @@ fn name_of(tunnel: &EndpointState) -> &str {
 
 /// Records and logs a failure. A ZeroMQ client retries ten times a second, so most failures are
 /// logged only at `debug`.
-fn report(driver: &Driver, tunnel: &EndpointState, error: &str) {
+fn report_failure(driver: &Driver, tunnel: &EndpointState, error: &str) {
     tunnel.note_error(error.into(), driver.now());
     let name = name_of(tunnel);
     if driver.should_log("tunnel") {

@@ -162,10 +162,10 @@ impl Dialer {
     async fn connect(&mut self) -> Duration {
         self.former
             .take_if(|(_, ended_at)| ended_at.elapsed() >= UPLINK_RESUMABLE);
-        let (target, opened) = match self.search().await {
+        let (target, opened) = match self.find_hub_node().await {
             Ok(_) if !is_elected(&self.driver) => return Duration::ZERO,
             Ok(found) => found,
-            Err(error) => return self.pause(false, error),
+            Err(error) => return self.handle_round_end(false, error),
         };
         self.probes.borrow_mut().note_uplink(target.index);
         probes::report(&self.driver, &self.probes.borrow());
@@ -194,11 +194,11 @@ impl Dialer {
             self.former = Some((target, Instant::now()));
             self.logged.clear();
         }
-        self.pause(was_online, error)
+        self.handle_round_end(was_online, error)
     }
 
     /// Notes why a connection has ended or failed. Returns the pause until the next round.
-    fn pause(&mut self, was_online: bool, error: String) -> Duration {
+    fn handle_round_end(&mut self, was_online: bool, error: String) -> Duration {
         let driver = &self.driver;
         let is_moving = self.driver.read(Core::seeks_uplink);
         if was_online || is_moving {
@@ -235,7 +235,7 @@ impl Dialer {
     }
 
     /// Returns the first hub node that accepts the edge, or else the errors of all addresses.
-    async fn search(&mut self) -> Result<(Target, Opened), String> {
+    async fn find_hub_node(&mut self) -> Result<(Target, Opened), String> {
         // During the pause after a refused login, rounds still fail at their usual pace, so that
         // another node of the edge can take over.
         self.logins.may_try(Instant::now())?;
@@ -282,7 +282,7 @@ impl Dialer {
             errors.insert(target.index, error);
         }
 
-        Err(summarize(&routes.settings.addresses, errors))
+        Err(summarize_errors(&routes.settings.addresses, errors))
     }
 }
 
@@ -293,7 +293,7 @@ fn random_offset() -> usize {
 /// Joins the errors of several addresses, which are keyed by the index of the address. Adjacent
 /// addresses with the same error share one text, because a fault of a proxy or an ingress hits all
 /// addresses.
-fn summarize(addresses: &[String], errors: BTreeMap<usize, String>) -> String {
+fn summarize_errors(addresses: &[String], errors: BTreeMap<usize, String>) -> String {
     let errors = Vec::from_iter(errors);
     let groups = errors.chunk_by(|(_, error), (_, next)| error == next);
     let texts = groups.map(|group| {

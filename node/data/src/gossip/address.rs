@@ -40,7 +40,8 @@ impl OwnAddress {
         };
 
         let is_assigned = route::is_assigned(old.ip());
-        let has_moved = machine.check_address(is_assigned, &|to| route::source(self.bind, to), now);
+        let has_moved =
+            machine.check_address(is_assigned, &|to| route::source_address(self.bind, to), now);
         if has_moved {
             let why = if is_assigned {
                 "other nodes cannot reach the old one"

@@ -102,6 +102,7 @@ impl Turn {
 }
 
 impl Driver {
+    /// Creates the driver, and starts its threads for name lookups.
     pub(super) fn new(
         machine: Gossip,
         context: Context,
@@ -166,9 +167,9 @@ impl Driver {
             let now = self.now();
             self.peers.flush(now);
             let machine = &self.machine;
-            self.peers.sweep(now, || live_addresses(machine));
+            self.peers.close_idle(now, || live_addresses(machine));
             self.publish_if_due(now);
-            self.sleep();
+            self.wait_for_input();
         }
         self.publish_now(self.now());
     }
@@ -181,7 +182,7 @@ impl Driver {
         self.departed || self.stop_at.is_some_and(|at| self.now() >= at)
     }
 
-    fn sleep(&mut self) {
+    fn wait_for_input(&mut self) {
         let until = self
             .machine
             .next_deadline()
@@ -201,6 +202,7 @@ impl Driver {
         }
     }
 
+    /// Applies the updates and commands that other threads have sent since the last call.
     fn take_commands(&mut self) {
         while self.inputs.wake.recv_msg(zmq::DONTWAIT).is_ok() {}
         self.commands.rearm_waker();
@@ -256,7 +258,7 @@ impl Driver {
             Command::Replaced(nonce) => self.machine.mark_replaced(nonce, now),
             Command::Forget(name) => self.machine.forget(&name, now),
             Command::Resolved(name, addresses) => {
-                self.peers.resolved(&name, &addresses, now);
+                self.peers.handle_resolved(&name, &addresses, now);
                 self.machine.handle_resolved(&name, &addresses, now);
             }
             Command::Checked { address, refused } => {
@@ -295,6 +297,7 @@ impl Driver {
         }
     }
 
+    /// Carries out all pending outputs of the gossip state machine.
     fn take_outputs(&mut self) {
         while let Some(output) = self.machine.poll_output() {
             let now = self.now();

@@ -160,7 +160,7 @@ pub(super) struct Packet {
 
 impl Shared {
     /// Counts a refused packet, and logs it now and then.
-    fn refuse(&self, peer: SocketAddr, closed: Closed) {
+    fn report_refused_packet(&self, peer: SocketAddr, closed: Closed) {
         let (reason, remedy) = match closed {
             Closed::Plain => (
                 "plain",
@@ -182,7 +182,7 @@ impl Shared {
     }
 
     /// Logs and counts the end of a connection.
-    fn closed(&self, peer: SocketAddr, reason: CloseReason) {
+    fn report_closed(&self, peer: SocketAddr, reason: CloseReason) {
         self.metrics.gossip_connection_closed(reason);
         let reason_name = reason.name();
         if reason.is_ordinary() {
@@ -207,14 +207,14 @@ async fn accept(shared: Rc<Shared>, listener: TcpListener) {
         let (stream, peer) = listen::accept(&listener, "gossip", &shared.metrics).await;
         // One of the references is this function's own, and stands for the new connection.
         if Rc::strong_count(&open) > MAX_CONNECTIONS {
-            shared.closed(peer, CloseReason::TooManyConnections);
+            shared.report_closed(peer, CloseReason::TooManyConnections);
             continue;
         }
         let shared = Rc::clone(&shared);
         let open = Rc::clone(&open);
         spawn_local(async move {
             let reason = serve(&shared, stream, peer).await;
-            shared.closed(peer, reason);
+            shared.report_closed(peer, reason);
             drop(open);
         });
     }
@@ -222,10 +222,10 @@ async fn accept(shared: Rc<Shared>, listener: TcpListener) {
 
 /// Serves a connection. Returns why it ends.
 async fn serve(shared: &Shared, stream: TcpStream, peer: SocketAddr) -> CloseReason {
-    let proven = shared.unproven.within(async {
+    let proven = shared.unproven.run_limited(async {
         let stream = shake_hands(stream).await?;
         let mut connection = Connection::new(shared, stream, peer);
-        connection.prove().await?;
+        connection.wait_for_valid_packet().await?;
         Ok(connection)
     });
     match proven.await {
@@ -275,7 +275,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Receives packets until one is readable.
-    async fn prove(&mut self) -> Result<(), CloseReason> {
+    async fn wait_for_valid_packet(&mut self) -> Result<(), CloseReason> {
         let first_packet = self.shared.first_packet;
         let proven = async {
             while !self.proven {
@@ -347,6 +347,8 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
+    /// Opens the scanned packets, and passes them to the gossip thread. Waits while its queue is
+    /// full, and skips packets that cannot be opened.
     async fn forward_packets(&mut self) -> Result<(), CloseReason> {
         let Scanned { spans, chunk, .. } = std::mem::take(&mut self.scanned);
         for span in &spans {
@@ -361,7 +363,7 @@ impl<'a> Connection<'a> {
             let packet = match opened {
                 Ok((bytes, encrypted)) => Packet { bytes, encrypted },
                 Err(closed) => {
-                    self.shared.refuse(self.peer, closed);
+                    self.shared.report_refused_packet(self.peer, closed);
                     continue;
                 }
             };

@@ -12,7 +12,7 @@ pub(super) fn log_refused(by: &str, reason: &Refusal) {
         joiner,
         seed,
         remedy,
-    } = mismatch(reason);
+    } = describe_mismatch(reason);
     tracing::warn!(
         by,
         ours = joiner,
@@ -27,7 +27,7 @@ pub(super) fn log_refused_other(name: &str, address: &str, reason: &Refusal) {
         joiner,
         seed,
         remedy,
-    } = mismatch(reason);
+    } = describe_mismatch(reason);
     tracing::warn!(
         name,
         address,
@@ -44,7 +44,7 @@ struct Mismatch {
     remedy: &'static str,
 }
 
-fn mismatch(reason: &Refusal) -> Mismatch {
+fn describe_mismatch(reason: &Refusal) -> Mismatch {
     match reason {
         Refusal::Cluster { joiner, seed } => Mismatch {
             joiner: joiner.clone(),
@@ -64,6 +64,8 @@ fn mismatch(reason: &Refusal) -> Mismatch {
     }
 }
 
+/// Reports a gossip event: as an event of the node if it concerns a member's state, and otherwise
+/// in the log.
 pub(super) fn emit_event(events: &Events, event: &Event) {
     let emit = |kind, name: &str, what: &str| {
         events.emit(kind, name, &format!("member {name} {what}"), &[]);

@@ -28,6 +28,7 @@ pub(super) struct Lookup {
 }
 
 impl Lookup {
+    /// Starts the two lookup threads, which send their answers through `commands`.
     pub(super) fn start(commands: &GossipCommands) -> io::Result<Self> {
         let (names, asked) = sync_channel(MAX_WAITING);
         let answers = commands.clone();

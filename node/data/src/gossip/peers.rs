@@ -104,7 +104,7 @@ impl Peers {
     }
 
     /// Handles the answer to the lookup of a destination's name.
-    pub(super) fn resolved(&mut self, name: &str, addresses: &[SocketAddr], now: Duration) {
+    pub(super) fn handle_resolved(&mut self, name: &str, addresses: &[SocketAddr], now: Duration) {
         self.lookup.resolved(name);
         let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.is_resolving) else {
             return;
@@ -160,7 +160,7 @@ impl Peers {
 
     /// Closes idle connections. The timeout is shorter for addresses that are not among the
     /// `living`.
-    pub(super) fn sweep(&mut self, now: Duration, living: impl FnOnce() -> BTreeSet<String>) {
+    pub(super) fn close_idle(&mut self, now: Duration, living: impl FnOnce() -> BTreeSet<String>) {
         if now < self.next_sweep {
             return;
         }
@@ -340,7 +340,7 @@ mod tests {
             let now = start.elapsed();
             peers.send("name.test:1", b"packet".to_vec(), now);
             if peers.peers["name.test:1"].is_resolving {
-                peers.resolved("name.test:1", &[refuses, works], now);
+                peers.handle_resolved("name.test:1", &[refuses, works], now);
             }
             peers.wait(&inbox, 20).unwrap();
             peers.poll_events(now);
@@ -362,7 +362,7 @@ mod tests {
             peers.flush(now);
             if asked.try_recv().is_ok() {
                 asked_at.push(ms);
-                peers.resolved(name, &[], now);
+                peers.handle_resolved(name, &[], now);
             }
         }
         assert_eq!(

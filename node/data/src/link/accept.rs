@@ -65,9 +65,11 @@ enum Opened<'a> {
     Relay(TcpStream, SocketAddr),
 }
 
+/// Serves a connection to the link port until it ends: a link, a relayed connection, or an HTTP
+/// request of another node.
 async fn serve(driver: &Driver, unknown: &Pending, stream: TcpStream, peer: SocketAddr) {
     let opened = tokio::time::timeout(HELLO_TIMEOUT, open(driver, stream));
-    let opened = match unknown.within(async { Ok(opened.await) }).await {
+    let opened = match unknown.run_limited(async { Ok(opened.await) }).await {
         Ok(opened) => opened,
         Err(_) => return refuse_excess(driver, peer),
     };
@@ -85,11 +87,11 @@ async fn serve(driver: &Driver, unknown: &Pending, stream: TcpStream, peer: Sock
             }
             return;
         }
-        Ok(Err(error)) => return refuse(driver, peer, &error, error.reason()),
+        Ok(Err(error)) => return report_refused(driver, peer, &error, error.reason()),
         Err(_) => {
             let error = std::io::ErrorKind::TimedOut.into();
             let reason = Some(CloseReason::HandshakeTimeout);
-            return refuse(driver, peer, &LinkError::Io(error), reason);
+            return report_refused(driver, peer, &LinkError::Io(error), reason);
         }
     };
 
@@ -130,7 +132,12 @@ fn refuse_excess(driver: &Driver, peer: SocketAddr) {
 }
 
 /// Counts and logs a connection that has not become a link.
-fn refuse(driver: &Driver, peer: SocketAddr, error: &LinkError, reason: Option<CloseReason>) {
+fn report_refused(
+    driver: &Driver,
+    peer: SocketAddr,
+    error: &LinkError,
+    reason: Option<CloseReason>,
+) {
     let Some(reason) = reason else { return };
     let name = reason.name();
     // A peer that disconnects by itself was not refused. For example, `zmesh doctor` only checks
@@ -168,6 +175,7 @@ async fn serve_http(driver: &Driver, stream: TcpStream, cipher: Cipher) -> io::R
     tunnel::carry_bytes(own, stream, cipher).await
 }
 
+/// Performs the TLS or ZMTP handshake, and finds out what the connection is for.
 async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, LinkError> {
     stream.set_nodelay(true)?;
     let guard = Arc::clone(&driver.guards.borrow());
@@ -182,7 +190,7 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
         let secured = tls.accept(stream).await.map_err(LinkError::of_tls)?;
         let key = Some(secured.key);
         guard.note_use(key.as_ref());
-        return greet(Link::over_tls(driver, secured), key).await;
+        return answer_hello(Link::over_tls(driver, secured), key).await;
     }
 
     let accepts = |key: &PublicKey| guard.accepts_node(key);
@@ -198,7 +206,7 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
     let is_relay = pending.property("Socket-Type").as_deref() == Some(RELAY.as_bytes());
     let mut destination = None;
     if is_relay {
-        match relay::destination(driver, &pending) {
+        match relay::resolve_destination(driver, &pending) {
             Ok(address) => destination = Some(address),
             Err(why) => {
                 pending.refuse(&mut stream, why).await?;
@@ -216,11 +224,11 @@ async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, Link
         let cipher = cipher.ok_or(HandshakeError::Encryption)?;
         return Ok(Opened::Http(stream, Box::new(cipher)));
     }
-    greet(Link::new(driver, stream, cipher), remote.key).await
+    answer_hello(Link::new(driver, stream, cipher), remote.key).await
 }
 
 /// Answers the hello of a peer that has proved this key.
-async fn greet(mut link: Link<'_>, key: Option<PublicKey>) -> Result<Opened<'_>, LinkError> {
+async fn answer_hello(mut link: Link<'_>, key: Option<PublicKey>) -> Result<Opened<'_>, LinkError> {
     let Head::Hello(hello) = link.read_head().await? else {
         return Err(LinkError::NoHello);
     };

@@ -76,7 +76,7 @@ impl Peer {
 pub(super) async fn run(driver: Rc<Driver>, attempt: Attempt, peer: Rc<Peer>, signal: Rc<Signal>) {
     let is_direct = attempt.route() == Route::Direct;
     let error = match open(&driver, attempt, &peer, &signal).await {
-        Ok((link, handle)) => carry(&driver, attempt, &peer.target, link, &handle).await,
+        Ok((link, handle)) => run_link(&driver, attempt, &peer.target, link, &handle).await,
         Err(error) => {
             if is_direct {
                 peer.needs_lookup.set(true);
@@ -99,6 +99,8 @@ pub(super) async fn run(driver: Rc<Driver>, attempt: Attempt, peer: Rc<Peer>, si
     }
 }
 
+/// Connects and shakes hands. After each of the two steps, waits until the dialing state machine
+/// lets the attempt continue. Then registers the link with the driver.
 async fn open<'a>(
     driver: &'a Driver,
     attempt: Attempt,
@@ -114,7 +116,7 @@ async fn open<'a>(
     let start = Instant::now();
     let stream = within(
         reach_timeout(driver, attempt),
-        reach(driver, attempt, &addresses),
+        connect_and_await_peer(driver, attempt, &addresses),
     )
     .await?;
     let limit = open_timeout(start.elapsed());
@@ -162,7 +164,7 @@ fn reach_timeout(driver: &Driver, attempt: Attempt) -> Duration {
 
 /// Connects, and waits for the peer's first byte. An accepting node speaks first, so this tests the
 /// whole path, even through a proxy or a relay.
-async fn reach(
+async fn connect_and_await_peer(
     driver: &Driver,
     attempt: Attempt,
     direct: &[SocketAddr],
@@ -186,6 +188,8 @@ async fn reach(
     }
 }
 
+/// Performs the TLS or ZMTP handshake, and exchanges hellos. Returns the link and, with TLS, the
+/// peer's key.
 async fn shake_hands<'a>(
     driver: &'a Driver,
     attempt: Attempt,
@@ -243,7 +247,8 @@ fn explain_tls(error: io::Error) -> LinkError {
     }
 }
 
-async fn carry(
+/// Announces that the link is up, and runs it. Returns why it has ended.
+async fn run_link(
     driver: &Driver,
     attempt: Attempt,
     target: &Target,

@@ -69,6 +69,8 @@ impl Bottleneck {
         Some(written)
     }
 
+    /// Measures the round trip if the PONG answers the pending probe. Remembers the first of
+    /// consecutive probes that took over [`LATE`] longer than the fastest one.
     pub(super) fn handle_pong(&mut self, number: u64, now: Time) {
         let Some(probe) = self.unanswered_probe().filter(|it| it.written == number) else {
             return;

@@ -40,6 +40,8 @@ struct Tasks {
 }
 
 impl Tasks {
+    /// Carries out one output of the dialing state machine. Closing an attempt waits until its task
+    /// has ended.
     async fn act_on(&mut self, driver: &Rc<Driver>, output: Output) {
         match output {
             Output::Connect(attempt) => self.start(driver, attempt),

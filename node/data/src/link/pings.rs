@@ -34,6 +34,8 @@ pub(super) struct Pings {
 }
 
 impl Pings {
+    /// Notes that a PING was sent, and updates the losses from the socket's packet counters. Does
+    /// nothing while an earlier PING is unanswered.
     pub(super) fn note_ping(&mut self, packets: Packets, now: Instant) {
         if self.waiting.is_some() {
             return;

@@ -68,7 +68,10 @@ pub async fn connect(
 
 /// The address to relay a request to, or why the request is declined. The address is always on a
 /// host where a member has answered this node's hello.
-pub(super) fn destination(driver: &Driver, request: &Pending) -> Result<SocketAddr, &'static str> {
+pub(super) fn resolve_destination(
+    driver: &Driver,
+    request: &Pending,
+) -> Result<SocketAddr, &'static str> {
     const NO_LINK: &str = "the relay has no direct link to this member";
     if driver.relaying.get() >= MAX_RELAYED {
         return Err("the relay has too many connections");

@@ -64,15 +64,15 @@ pub(super) struct Link<'a> {
 
 impl<'a> Link<'a> {
     pub(super) fn new(driver: &'a Driver, stream: TcpStream, cipher: Option<Cipher>) -> Self {
-        Self::with(driver, Pipe::new(stream, cipher, HELLO_LIMITS))
+        Self::from_pipe(driver, Pipe::new(stream, cipher, HELLO_LIMITS))
     }
 
     pub(super) fn over_tls(driver: &'a Driver, secured: Secured<TcpStream>) -> Self {
         let records = Records::new(secured.connection);
-        Self::with(driver, Pipe::over_tls(secured.stream, records))
+        Self::from_pipe(driver, Pipe::over_tls(secured.stream, records))
     }
 
-    fn with(driver: &'a Driver, pipe: Pipe) -> Self {
+    fn from_pipe(driver: &'a Driver, pipe: Pipe) -> Self {
         Self {
             driver,
             pipe,
@@ -200,13 +200,14 @@ impl<'a> Link<'a> {
         side: Side,
         handle: &Rc<Handle>,
     ) -> LinkError {
-        match self.carry(peer, side, handle).await {
+        match self.exchange_messages(peer, side, handle).await {
             Ok(never) => never,
             Err(error) => error,
         }
     }
 
-    async fn carry(
+    /// Reads and writes until the link ends. Both `Ok` and `Err` hold the reason for the end.
+    async fn exchange_messages(
         &mut self,
         peer: Instance,
         side: Side,
@@ -232,9 +233,9 @@ impl<'a> Link<'a> {
             }
             reply_waits = urgency == Urgency::Soon;
 
-            let may_have_more = fill && !self.fill(peer, side).is_exhausted;
+            let may_have_more = fill && !self.fill_write_queue(peer, side).is_exhausted;
             let is_written = self.write(peer, side)?;
-            if is_written && may_have_more && self.fill(peer, side).has_messages {
+            if is_written && may_have_more && self.fill_write_queue(peer, side).has_messages {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
                     tokio::task::yield_now().await;
@@ -284,7 +285,7 @@ impl<'a> Link<'a> {
     }
 
     /// Moves messages from the core to the socket's queue.
-    fn fill(&mut self, peer: Instance, side: Side) -> Taken {
+    fn fill_write_queue(&mut self, peer: Instance, side: Side) -> Taken {
         if side == Side::Accepted {
             self.unreplied = 0;
             self.replied_at = Instant::now();
@@ -292,7 +293,7 @@ impl<'a> Link<'a> {
         let taken = if side == Side::Dialed && !self.is_awake() {
             self.wake_for_message(peer)
         } else {
-            self.take(peer, side)
+            self.take_from_core(peer, side)
         };
         if taken.has_messages
             && let Some(rest) = &mut self.rest
@@ -302,7 +303,7 @@ impl<'a> Link<'a> {
         taken
     }
 
-    fn take(&mut self, peer: Instance, side: Side) -> Taken {
+    fn take_from_core(&mut self, peer: Instance, side: Side) -> Taken {
         let Self { driver, pipe, .. } = self;
         let filled = self.compressor.as_mut().map(|compressor| {
             compressor.fill(driver, pipe, |packer| {
@@ -321,6 +322,7 @@ impl<'a> Link<'a> {
         }
     }
 
+    /// Reads and passes messages to the core, until the socket is drained or the turn ends.
     async fn read(&mut self, peer: Instance, side: Side, handle: &Handle) -> Result<(), LinkError> {
         let mut turn = ReadTurn::begin(self.driver);
         loop {
@@ -423,12 +425,12 @@ impl<'a> Link<'a> {
             core.handle(arrival, now);
             spans.iter().try_for_each(|span| {
                 let Some(block) = block_of(&chunk, span) else {
-                    return pass(core, peer, side, &chunk, span, now);
+                    return pass_to_core(core, peer, side, &chunk, span, now);
                 };
                 let arena = &mut self.driver.arena.borrow_mut();
                 for unpacked in self.unpacker.unpack(block, arena, self.limits)? {
                     for span in &unpacked.spans {
-                        pass(core, peer, side, &unpacked.chunk, span, now)?;
+                        pass_to_core(core, peer, side, &unpacked.chunk, span, now)?;
                     }
                 }
                 Ok(())
@@ -482,7 +484,7 @@ fn take_messages<Q>(
 }
 
 /// Passes a received message to the core.
-fn pass(
+fn pass_to_core(
     core: &mut Core,
     peer: Instance,
     side: Side,

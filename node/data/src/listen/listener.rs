@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 #[cfg(unix)]
 use super::ipc::{self, SocketFile};
-use super::{canonical, listen, probe, recover};
+use super::{back_off_after_error, canonical, listen, probe};
 use crate::metrics::Metrics;
 use crate::settings::{Endpoint, EndpointAddress};
 use crate::zmtp::stream::{Peer, Stream};
@@ -126,7 +126,7 @@ impl Listener {
             };
             match accepted {
                 Ok(accepted) => return accepted,
-                Err(error) => recover(&error, port, metrics).await,
+                Err(error) => back_off_after_error(&error, port, metrics).await,
             }
         }
     }

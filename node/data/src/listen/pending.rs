@@ -33,11 +33,11 @@ impl Pending {
     }
 
     /// Runs a part of a handshake. If too many handshakes are unfinished, the oldest one fails.
-    pub(crate) async fn within<T>(
+    pub(crate) async fn run_limited<T>(
         &self,
         part: impl Future<Output = Result<T, CloseReason>>,
     ) -> Result<T, CloseReason> {
-        let slot = self.enter();
+        let slot = self.acquire_slot();
         tokio::select! {
             biased;
             done = part => done,
@@ -45,7 +45,7 @@ impl Pending {
         }
     }
 
-    fn enter(&self) -> Slot<'_> {
+    fn acquire_slot(&self) -> Slot<'_> {
         let own = Rc::new(Notify::new());
         let mut waiting = self.waiting.borrow_mut();
         waiting.push_back(Rc::clone(&own));
@@ -77,7 +77,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.unwrap().block_on(async {
             let pending = Pending::new(2);
-            let endless = || pending.within(std::future::pending::<Result<(), CloseReason>>());
+            let endless = || pending.run_limited(std::future::pending::<Result<(), CloseReason>>());
             let ended = tokio::select! {
                 biased;
                 ended = endless() => (1, ended),
@@ -86,7 +86,7 @@ mod tests {
             };
             assert_eq!(ended, (1, Err(CloseReason::TooManyConnections)));
             assert!(pending.waiting.borrow().is_empty(), "all slots are free");
-            assert_eq!(pending.within(async { Ok(7) }).await, Ok(7));
+            assert_eq!(pending.run_limited(async { Ok(7) }).await, Ok(7));
         });
     }
 }

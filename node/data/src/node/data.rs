@@ -149,6 +149,8 @@ impl DataThread {
     }
 }
 
+/// Creates the driver, spawns the tasks of the data thread, and answers queries until the node
+/// stops.
 async fn run(
     settings: Settings,
     handles: Handles,

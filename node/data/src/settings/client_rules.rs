@@ -51,7 +51,10 @@ impl Security {
         // Keep the order of the settings. If several rules list the same prefix, its topics and
         // queues count against the memory share of the first rule.
         copies.sort_by_key(|(index, _)| *index);
-        copies.into_iter().map(|(_, rule)| widened(rule)).collect()
+        copies
+            .into_iter()
+            .map(|(_, rule)| expand_wildcards(rule))
+            .collect()
     }
 
     /// The clients that have no rule of their own but match a prefix rule. Each pair has the index
@@ -78,6 +81,8 @@ impl Security {
             .collect()
     }
 
+    /// Checks that rules with a prefix have a folder of clients and use the placeholder correctly,
+    /// and that each client's name can replace the placeholder.
     pub(super) fn check_prefix_rules(&self) -> Result<(), ConfigError> {
         let refuse = |setting, problem| Err(ConfigError { setting, problem });
         for rule in self.rules.iter().filter(|it| client_prefix(it).is_some()) {
@@ -86,7 +91,7 @@ impl Security {
                                to the folder with their keys";
                 return refuse("client", problem.into());
             }
-            if let Some(problem) = prefixes(rule).find_map(|it| misuse(it)) {
+            if let Some(problem) = prefixes(rule).find_map(|it| placeholder_problem(it)) {
                 return refuse("client", problem);
             }
         }
@@ -106,7 +111,7 @@ impl Security {
 }
 
 /// Replaces each list that contains [`EVERYTHING`] with `None`, which means no restriction.
-fn widened(mut rule: ClientRule) -> ClientRule {
+fn expand_wildcards(mut rule: ClientRule) -> ClientRule {
     let lists = [
         &mut rule.publish,
         &mut rule.subscribe,
@@ -128,7 +133,7 @@ fn prefixes(rule: &ClientRule) -> impl Iterator<Item = &String> {
         .flatten()
 }
 
-fn misuse(prefix: &str) -> Option<String> {
+fn placeholder_problem(prefix: &str) -> Option<String> {
     let mut parts = prefix.split(NAME_PLACEHOLDER);
     if parts.clone().any(|it| it.contains(['{', '}'])) {
         return Some(format!(

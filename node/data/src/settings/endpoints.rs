@@ -159,7 +159,7 @@ impl Endpoint {
     /// The key that nodes compete for, if the endpoint has `failover`. Endpoints have different
     /// keys, and so do not replace each other, if they carry different messages, or if each
     /// connects to a program on its own host.
-    pub(crate) fn contested(&self, host: &str) -> Option<String> {
+    pub(crate) fn failover_key(&self, host: &str) -> Option<String> {
         self.failover.then(|| {
             let host = if self.address.is_local() { host } else { "" };
             let socket = self.pattern().map_or("", SocketType::name);

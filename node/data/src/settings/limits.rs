@@ -90,7 +90,7 @@ impl NodeConfig {
     }
 
     /// These settings as they would be on a host without a memory limit.
-    pub(super) fn unfitted(&self) -> Self {
+    pub(super) fn without_memory_limit(&self) -> Self {
         let mut config = self.clone();
         let mut defaults = Self::named("");
         for ((budget, fraction), (default, _)) in

@@ -10,7 +10,7 @@ const OUTSIDE_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0
 
 /// This host's address on its route to `peer`, or on its default route. Returns `None` unless
 /// others can use that address to connect to a listener on the wildcard address `bind`.
-pub(crate) fn source(bind: IpAddr, peer: Option<SocketAddr>) -> Option<IpAddr> {
+pub(crate) fn source_address(bind: IpAddr, peer: Option<SocketAddr>) -> Option<IpAddr> {
     let outside = if bind.is_ipv4() {
         OUTSIDE_V4
     } else {

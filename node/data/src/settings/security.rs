@@ -121,6 +121,7 @@ impl Security {
         Ok(())
     }
 
+    /// Checks that each `http-origin` has the form that browsers send. `*` requires a key.
     fn check_origins(&self) -> Result<(), ConfigError> {
         let is_origin = |origin: &str| {
             origin.split_once("://").is_some_and(|(scheme, host)| {

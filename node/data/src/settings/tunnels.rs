@@ -21,6 +21,7 @@ impl Endpoint {
     }
 }
 
+/// Checks the tunnels' names, and that at most one tunnel of each name connects.
 pub(super) fn check_tunnels(config: &NodeConfig) -> Result<(), ConfigError> {
     for (index, end) in config.endpoints.iter().enumerate() {
         let Some(name) = &end.tunnel else { continue };

@@ -10,7 +10,7 @@ use zmesh_core::connection::Acks;
 /// answered. A live host answers even if its program does not read.
 #[cfg(target_os = "linux")]
 pub(crate) fn silence(stream: &TcpStream) -> Option<Duration> {
-    linux::Info::of(stream).ok()?.silence()
+    linux::Info::for_stream(stream).ok()?.silence()
 }
 
 /// Other systems are not asked. They detect a dead host by themselves, although later.
@@ -33,7 +33,7 @@ pub(crate) struct Packets {
 /// The packet counts of a connection. Linux reports them since version 4.19.
 #[cfg(target_os = "linux")]
 pub(crate) fn packets(stream: &TcpStream) -> Option<Packets> {
-    linux::Info::of(stream).ok()?.packets()
+    linux::Info::for_stream(stream).ok()?.packets()
 }
 
 /// Other systems are not asked.
@@ -51,7 +51,7 @@ pub(crate) fn acks(stream: &TcpStream) -> Option<Acks> {
         is_all: false,
         bytes: 0,
     };
-    linux::Info::of(stream).map_or(Some(ended), |it| it.acks())
+    linux::Info::for_stream(stream).map_or(Some(ended), |it| it.acks())
 }
 
 /// Other systems are not asked.
@@ -109,7 +109,7 @@ mod linux {
 
     impl Info {
         #[allow(unsafe_code, reason = "nix panics if the answer is shorter")]
-        pub(super) fn of(stream: &TcpStream) -> Result<Self, Errno> {
+        pub(super) fn for_stream(stream: &TcpStream) -> Result<Self, Errno> {
             let mut bytes = [0; INFO_BYTES];
             let mut length = INFO_BYTES as socklen_t;
             let socket = stream.as_raw_fd();

@@ -99,7 +99,11 @@ impl Shared {
     }
 
     /// Waits until `check` returns a value. Only one task may wait on each `notify`.
-    async fn wait<T>(&self, notify: &Notify, mut check: impl FnMut(&mut State) -> Option<T>) -> T {
+    async fn wait_until<T>(
+        &self,
+        notify: &Notify,
+        mut check: impl FnMut(&mut State) -> Option<T>,
+    ) -> T {
         loop {
             if let Some(found) = check(&mut self.state()) {
                 return found;
@@ -126,6 +130,7 @@ impl Local {
         self.socket.upgrade()
     }
 
+    /// Waits until reading or writing can make progress, as far as `interest` asks for them.
     pub(super) async fn ready(&self, interest: Interest) -> Ready {
         let check = |state: &mut State| {
             let mut ready = Ready::EMPTY;
@@ -140,7 +145,7 @@ impl Local {
             }
             if ready.is_empty() { None } else { Some(ready) }
         };
-        self.shared.wait(&self.shared.session, check).await
+        self.shared.wait_until(&self.shared.session, check).await
     }
 
     /// Reads into the spare capacity of a buffer.
@@ -259,7 +264,7 @@ impl Writer {
             }
             _ => None,
         };
-        let is_sent = self.0.wait(&self.0.writer, check).await;
+        let is_sent = self.0.wait_until(&self.0.writer, check).await;
         self.0.session.notify_one();
         is_sent
     }
@@ -267,7 +272,7 @@ impl Writer {
     /// Waits until [`Writer::send`] would not wait.
     pub async fn room(&self) {
         let check = |state: &mut State| (state.inbound.bytes < ROOM).then_some(());
-        self.0.wait(&self.0.writer, check).await;
+        self.0.wait_until(&self.0.writer, check).await;
     }
 
     /// Closes the connection with a reason. The session still reads what was sent.
@@ -278,7 +283,11 @@ impl Writer {
     /// Completes when the session is over.
     pub fn closed(&self) -> impl Future<Output = CloseReason> + use<> {
         let shared = Arc::clone(&self.0);
-        async move { shared.wait(&shared.closed, |state| state.reason).await }
+        async move {
+            shared
+                .wait_until(&shared.closed, |state| state.reason)
+                .await
+        }
     }
 }
 
@@ -310,7 +319,7 @@ impl Reader {
                 }
                 _ => None,
             };
-            self.shared.wait(&self.shared.reader, check).await?;
+            self.shared.wait_until(&self.shared.reader, check).await?;
         }
     }
 

@@ -62,15 +62,15 @@ impl Pipe {
         limits: FrameLimits,
     ) -> Self {
         let curve = cipher.map(|it| Box::new(Encrypted::offloading(it, limits.message_bytes)));
-        Self::with(stream.into(), curve.map(Encryption::Curve))
+        Self::from_parts(stream.into(), curve.map(Encryption::Curve))
     }
 
     /// A connection after its TLS handshake.
     pub(crate) fn over_tls(stream: impl Into<Transport>, records: Records) -> Self {
-        Self::with(stream.into(), Some(Encryption::Tls(Box::new(records))))
+        Self::from_parts(stream.into(), Some(Encryption::Tls(Box::new(records))))
     }
 
-    fn with(stream: Transport, encrypted: Option<Encryption>) -> Self {
+    fn from_parts(stream: Transport, encrypted: Option<Encryption>) -> Self {
         Self {
             encrypted,
             stream,
@@ -111,7 +111,7 @@ impl Pipe {
     /// Waits until one of the wanted directions may work.
     pub(crate) async fn ready(&mut self, read: bool) -> io::Result<Ready> {
         let Some(encrypted) = &mut self.encrypted else {
-            return ready(&self.stream, read, !self.out.is_empty()).await;
+            return wait_until_ready(&self.stream, read, !self.out.is_empty()).await;
         };
         if read && encrypted.has_open() {
             return Ok(Ready::READABLE);
@@ -121,12 +121,12 @@ impl Pipe {
         let writes = (!self.out.is_empty() || encrypted.is_writing()) && !offloaded.is_writable();
         tokio::select! {
             ready = poll_fn(|context| encrypted.poll_offloaded(read, context)) => Ok(ready),
-            ready = ready(&self.stream, reads, writes) => ready,
+            ready = wait_until_ready(&self.stream, reads, writes) => ready,
         }
     }
 
     /// Waits for the data that another thread is decrypting. Returns whether decrypted data waits.
-    pub(crate) async fn decrypted(&mut self) -> bool {
+    pub(crate) async fn wait_for_decrypted(&mut self) -> bool {
         let Some(encrypted) = &mut self.encrypted else {
             return false;
         };
@@ -142,7 +142,7 @@ impl Pipe {
     }
 
     /// Asks the system about the remote host.
-    pub(crate) fn host(&self) -> Host {
+    pub(crate) fn host_status(&self) -> Host {
         let acks = self.stream.stream().and_then(|it| host::acks(it.as_tcp()?));
         Host {
             acks,
@@ -407,7 +407,7 @@ impl Pipe {
 }
 
 /// Waits until the transport is ready for one of these operations.
-async fn ready(stream: &Transport, read: bool, write: bool) -> io::Result<Ready> {
+async fn wait_until_ready(stream: &Transport, read: bool, write: bool) -> io::Result<Ready> {
     let interest = match (read, write) {
         (true, true) => Interest::READABLE | Interest::WRITABLE,
         (false, true) => Interest::WRITABLE,

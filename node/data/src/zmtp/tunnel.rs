@@ -20,6 +20,9 @@ use super::handshake::{HandshakeError, Keys, Pending, Policy, connect_as};
 /// sending side.
 const MAX_WAITING_BYTES: usize = 1 << 20;
 
+/// The buffer space that is reserved before each read.
+const READ_BYTES: usize = 64 << 10;
+
 /// How often to check for a reset from the node, after the node has half-closed the connection.
 const RESET_POLL: Duration = Duration::from_millis(50);
 
@@ -131,6 +134,7 @@ impl Tunnel {
         }
     }
 
+    /// Forwards bytes in both directions until both sides have ended. Passes on each half-close.
     async fn run(&mut self) -> io::Result<()> {
         loop {
             let writes = !self.to_remote.is_empty() || self.encrypted.is_writing();
@@ -156,16 +160,18 @@ impl Tunnel {
                         return Err(error);
                     }
                 }
-                ready = ready(&self.local, reads_local, !self.to_local.is_empty()) => {
+                ready = wait_until_ready(&self.local, reads_local, !self.to_local.is_empty()) => {
                     self.serve_local(ready?, reads_local)?;
                 }
-                ready = ready(&self.remote, reads_remote, writes) => {
+                ready = wait_until_ready(&self.remote, reads_remote, writes) => {
                     self.serve_remote(ready?, reads_remote)?;
                 }
             }
         }
     }
 
+    /// Writes to the local socket and, if `reads`, reads from it. Queues whole frames for the
+    /// remote side.
     fn serve_local(&mut self, ready: Ready, reads: bool) -> io::Result<()> {
         if ready.is_writable() && !self.to_local.is_empty() {
             let written = unless_blocked(self.local.try_write(&self.to_local))?;
@@ -177,7 +183,7 @@ impl Tunnel {
             return Ok(());
         }
 
-        self.partial.reserve(64 << 10);
+        self.partial.reserve(READ_BYTES);
         self.local_ended = unless_blocked(self.local.try_read_buf(&mut self.partial))? == Some(0);
         if self.is_raw {
             self.frame_partial();
@@ -211,7 +217,7 @@ impl Tunnel {
     }
 
     /// Strips the headers from the remote side's frames, and queues their bytes for the local side.
-    fn unframe(&mut self) {
+    fn strip_frame_headers(&mut self) {
         while !self.frames.is_empty() {
             if self.left == 0 {
                 let Some(frame) = frame_at(&self.frames, 0) else {
@@ -227,6 +233,7 @@ impl Tunnel {
         }
     }
 
+    /// Encrypts and writes to the remote socket and, if `reads`, reads and decrypts from it.
     fn serve_remote(&mut self, ready: Ready, reads: bool) -> io::Result<()> {
         let Self {
             remote, encrypted, ..
@@ -245,7 +252,7 @@ impl Tunnel {
             } else {
                 &mut self.to_local
             };
-            to.reserve(64 << 10);
+            to.reserve(READ_BYTES);
             let read = |incoming: &mut BytesMut| remote.try_read_buf(incoming);
             self.remote_ended = unless_blocked(encrypted.read(to, read))? == Some(0);
             // Keep reading, because the socket does not signal frames that are already decrypted.
@@ -254,7 +261,7 @@ impl Tunnel {
             }
         }
 
-        self.unframe();
+        self.strip_frame_headers();
         if self.remote_ended {
             // Stop the keepalive probes. The node has closed its side, so its host may go away
             // before the program closes the other side.
@@ -265,7 +272,7 @@ impl Tunnel {
 }
 
 /// Waits until the socket is ready for one of these operations.
-async fn ready(stream: &TcpStream, read: bool, write: bool) -> io::Result<Ready> {
+async fn wait_until_ready(stream: &TcpStream, read: bool, write: bool) -> io::Result<Ready> {
     match (read, write) {
         (true, true) => stream.ready(Interest::READABLE | Interest::WRITABLE).await,
         (true, false) => stream.ready(Interest::READABLE).await,

@@ -63,7 +63,7 @@ pub fn welcome(keys: &[KeyPair], hello: &[u8]) -> Result<(Welcomed, Vec<u8>), Cu
         .ok_or(CurveError::ServerKey)?
         .clone();
     let own = KeyPair::generate();
-    let cookie = cookie(&own, &client);
+    let cookie = make_cookie(&own, &client);
     let mut content = Vec::with_capacity(32 + COOKIE_BYTES);
     content.extend_from_slice(&own.public.0);
     content.extend_from_slice(&cookie);
@@ -92,7 +92,7 @@ pub fn welcome(keys: &[KeyPair], hello: &[u8]) -> Result<(Welcomed, Vec<u8>), Cu
 /// In RFC 26, a server without memory stores the state of the handshake in this cookie. This node
 /// keeps the state itself, and only compares the returned cookie. So the key of the cookie is never
 /// needed again.
-fn cookie(own: &KeyPair, client: &PublicKey) -> [u8; COOKIE_BYTES] {
+fn make_cookie(own: &KeyPair, client: &PublicKey) -> [u8; COOKIE_BYTES] {
     let mut cookie = [0; COOKIE_BYTES];
     let tail: [u8; 16] = crate::random_bytes();
     cookie[..16].copy_from_slice(&tail);

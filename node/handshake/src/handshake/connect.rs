@@ -5,8 +5,8 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::{
-    HandshakeError, Keys, Properties, Remote, check_refusal, command, null, read_command,
-    read_greeting, socket_type_of, with_properties,
+    HandshakeError, Keys, Properties, Remote, check_refusal, command, parse_null_ready,
+    read_command, read_greeting, socket_type_of, with_properties,
 };
 use crate::curve::cipher::Cipher;
 use crate::curve::client;
@@ -95,6 +95,7 @@ struct Opened {
     cipher: Option<Cipher>,
 }
 
+/// Performs the connecting side of the greeting, and of the NULL, PLAIN or CURVE handshake.
 async fn open(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     metadata: &[u8],
@@ -128,7 +129,7 @@ async fn open(
             stream
                 .write_all(&command(&[name, metadata].concat()))
                 .await?;
-            let credentials = null(read_command(stream).await?)?;
+            let credentials = parse_null_ready(read_command(stream).await?)?;
             return Ok(Opened {
                 greeting,
                 metadata: credentials.metadata,

@@ -144,7 +144,7 @@ impl Session<'_> {
         while self.may_read()
             && let Some(scanned) = self.ahead.pop()
         {
-            self.take(scanned)?;
+            self.handle_scanned(scanned)?;
             has_processed = true;
         }
         Ok(has_processed)

@@ -22,7 +22,7 @@ impl Alarm {
         }
     }
 
-    pub(super) async fn until(&mut self, deadline: Time, driver: &Driver) {
+    pub(super) async fn sleep_until(&mut self, deadline: Time, driver: &Driver) {
         if deadline < self.at {
             self.at = deadline;
             let left = deadline.saturating_sub(driver.now());

@@ -7,6 +7,8 @@ use crate::zmtp::excess::Excess;
 use crate::zmtp::frames::FrameError;
 
 impl Session<'_> {
+    /// Tells the core that the client has sent a message over the limits, and supplies the error
+    /// text.
     pub(super) fn refuse_excess(&self, excess: &Excess) {
         self.handle.received_messages.update(|count| count + 1);
         let text = match excess.limit {

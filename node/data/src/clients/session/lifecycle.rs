@@ -15,7 +15,7 @@ use crate::zmtp::stream::Peer;
 
 impl Session<'_> {
     /// Registers the client with the core.
-    pub(super) fn enter(&self) {
+    pub(super) fn register_with_core(&self) {
         let clients = self.driver.clients.borrow();
         let rule = clients.get(&self.id).and_then(|it| it.rule.clone());
         drop(clients);
@@ -42,7 +42,7 @@ impl Session<'_> {
         if let Some(info) = info {
             driver.clients.borrow_mut().insert(self.id, info);
         }
-        self.enter();
+        self.register_with_core();
         if has_notices {
             driver.input(|core, _| core.continue_notices(self.id));
         }
@@ -118,6 +118,7 @@ impl Session<'_> {
     }
 }
 
+/// Describes an established connection for its state machine in the core.
 pub(super) fn profile(established: &Established) -> Profile {
     let endpoint = established.endpoint.as_deref();
     let route = match established.stream.stream() {
@@ -156,7 +157,7 @@ pub(super) fn report_disconnected(driver: &Driver, peer: Peer, reason: CloseReas
 
 /// Encodes a subscription that the node sends to a publisher. A publisher sends nothing until it
 /// has received a subscription.
-pub(super) fn subscription(minor: u8, prefix: &str) -> Bytes {
+pub(super) fn encode_subscription(minor: u8, prefix: &str) -> Bytes {
     if minor == 0 {
         return message(&[[b"\x01", prefix.as_bytes()].concat()]).into();
     }

@@ -16,8 +16,8 @@ impl Session<'_> {
         self.driver.read(|core| {
             let facts = Facts {
                 core,
-                socket: self.socket(),
-                host: &|| self.pipe.host(),
+                socket: self.socket_state(),
+                host: &|| self.pipe.host_status(),
                 now: self.driver.now(),
             };
             self.connection.borrow_mut().handle(input, facts);
@@ -31,7 +31,7 @@ impl Session<'_> {
     }
 
     /// Moves messages from the core to the socket's queue.
-    pub(super) fn fill(&mut self) -> Result<Taken, CloseReason> {
+    pub(super) fn fill_write_queue(&mut self) -> Result<Taken, CloseReason> {
         let mut taken = Taken::default();
         let may_delay_response = self.responds_at.is_some_and(|at| Instant::now() < at);
         if !self.has_subscribed || (may_delay_response && !self.may_read()) {
@@ -46,7 +46,7 @@ impl Session<'_> {
             let filter =
                 |message: &[u8]| export.map_or(Interest::Wanted, |it| it.interest(message));
             loop {
-                match connection.poll_write(core, self.socket(), &filter, now) {
+                match connection.poll_write(core, self.socket_state(), &filter, now) {
                     Write::Messages(bytes) => {
                         match &self.export {
                             Some(export) => export.translate(&bytes, |it| self.pipe.queue(it)),
@@ -81,7 +81,7 @@ impl Session<'_> {
         self.connection.borrow().is_half_closed()
     }
 
-    fn socket(&self) -> Socket {
+    fn socket_state(&self) -> Socket {
         Socket {
             written: self.pipe.written(),
             sent: self.pipe.sent(),

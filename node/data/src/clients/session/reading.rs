@@ -31,6 +31,7 @@ const MAX_WILDCARDS: usize = 8;
 const MAX_WILDCARD_BYTES: usize = 128;
 
 impl Session<'_> {
+    /// Reads and handles input until the socket is drained, reading must pause, or the turn ends.
     pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
         self.answer_upload();
         let driver = self.driver;
@@ -60,7 +61,7 @@ impl Session<'_> {
                     let scanned = std::mem::take(&mut self.scanned);
                     let records = || driver.read(|core| core.router().ordered_records());
                     let before = records();
-                    self.take(scanned)?;
+                    self.handle_scanned(scanned)?;
                     self.is_scattered = records() - before >= MANY_RECORDS;
                 }
             }
@@ -80,7 +81,10 @@ impl Session<'_> {
 
     /// Takes the messages that another thread is still decrypting, after a write has failed.
     pub(super) async fn read_rest(&mut self) -> Result<(), CloseReason> {
-        while self.may_read() && self.reservation.may_grow()? && self.pipe.decrypted().await {
+        while self.may_read()
+            && self.reservation.may_grow()?
+            && self.pipe.wait_for_decrypted().await
+        {
             self.read().await?;
         }
         Ok(())
@@ -132,7 +136,9 @@ impl Session<'_> {
         Ok(())
     }
 
-    pub(super) fn take(&mut self, scanned: Scanned) -> Result<(), CloseReason> {
+    /// Handles the scanned messages: as subscription requests if the client subscribes, and
+    /// otherwise as input for the core. Then refuses the messages that were over the limits.
+    pub(super) fn handle_scanned(&mut self, scanned: Scanned) -> Result<(), CloseReason> {
         let mut spans = scanned.spans;
         let mut chunk = scanned.chunk;
         if self.handle.received_messages.get() == 0 {

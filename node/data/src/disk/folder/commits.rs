@@ -58,7 +58,7 @@ impl Folder {
     /// Writes and syncs rows atomically. After an error, the caller must repeat the commit.
     pub(in crate::disk) fn commit(&mut self, rows: &Rows) -> Result<(), FileError> {
         let number = self.stamp.commits + 1;
-        if !self.append(number, rows)? {
+        if !self.try_append_to_wal(number, rows)? {
             self.fold_with(Some(rows), number)?;
         }
         self.stamp.commits = number;
@@ -66,7 +66,7 @@ impl Folder {
     }
 
     /// Tries to append a commit to the log. Returns whether that has succeeded.
-    fn append(&mut self, number: u64, rows: &Rows) -> Result<bool, FileError> {
+    fn try_append_to_wal(&mut self, number: u64, rows: &Rows) -> Result<bool, FileError> {
         if !wal::can_fold_into(self.file_bytes) {
             self.unfolded.stop_appending();
         }

@@ -101,7 +101,7 @@ impl Folder {
         }
         self.file = None;
         if let Some(anchor) = &mut self.anchor {
-            anchor.copy(&self.path.join(NEW), &data, &self.progress)?;
+            anchor.copy_to(&self.path.join(NEW), &data, &self.progress)?;
         }
         tracing::warn!(
             file = %data.display(),

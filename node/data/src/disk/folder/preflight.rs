@@ -4,8 +4,10 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::refusals::{check_commits, check_stamp, damaged, unusable, with_bad_sectors};
-use super::{CLUSTER, DATA, Folder, FolderError, LOCK, NAME, REPLICATED, name_in, witnessed};
+use super::refusals::{check_commits, check_stamp, damaged, unusable_error, with_bad_sectors};
+use super::{
+    CLUSTER, DATA, Folder, FolderError, LOCK, NAME, REPLICATED, name_in, read_commit_count,
+};
 use crate::disk::file::{DataFile, FileError, Stamp};
 use crate::disk::memory::Limits;
 use crate::disk::overlay::may_be_in_use;
@@ -28,13 +30,13 @@ impl Folder {
         let is_replicated = path.join(REPLICATED).exists();
         let lock = check_writable(path)
             .and_then(|()| open_existing(&path.join(LOCK)))
-            .map_err(|error| unusable(path, &error.into()))?;
-        let file = open_existing(&data).map_err(|error| unusable(&data, &error.into()))?;
+            .map_err(|error| unusable_error(path, &error.into()))?;
+        let file = open_existing(&data).map_err(|error| unusable_error(&data, &error.into()))?;
         if file.is_none() {
             return Ok(());
         }
 
-        let commits = lock.as_ref().and_then(witnessed);
+        let commits = lock.as_ref().and_then(read_commit_count);
         let read = || DataFile::inspect(&data, Limits::of_process(memory).to_check_in(path));
         let found = (!may_be_in_use(&data)).then(|| read().map_err(with_bad_sectors));
         // A node may have started meanwhile.
@@ -46,7 +48,7 @@ impl Folder {
             }
             Some(Err(FileError::Damaged(_))) if is_replicated => Ok(()),
             Some(Err(error @ FileError::Damaged(_))) => Err(damaged(&data, &error)),
-            Some(Err(error)) => Err(unusable(&data, &error)),
+            Some(Err(error)) => Err(unusable_error(&data, &error)),
         }
     }
 }

@@ -95,7 +95,8 @@ pub(super) fn damaged(data: &Path, error: &FileError) -> FolderError {
     ))
 }
 
-pub(super) fn unusable(path: &Path, error: &FileError) -> FolderError {
+/// The error for a path that cannot be used, with a remedy if one is known.
+pub(super) fn unusable_error(path: &Path, error: &FileError) -> FolderError {
     let remedy = match error {
         FileError::InUse => "; give each node its own --data-dir",
         FileError::Io(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {

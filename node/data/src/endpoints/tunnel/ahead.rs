@@ -28,7 +28,7 @@ impl<'a> ReadAhead<'a> {
     }
 
     /// How many more bytes fit into this buffer. All connections share `budget`.
-    pub(super) fn room(&self, budget: usize) -> usize {
+    pub(super) fn free_bytes(&self, budget: usize) -> usize {
         let available = self.bytes.capacity() + budget.saturating_sub(self.used.get());
         // Round down, because `push` reserves a power of two.
         let capacity: usize = match available.min(MAX_BYTES).checked_ilog2() {
@@ -73,10 +73,10 @@ mod tests {
         let used = Cell::new(0);
         let [mut first, mut second] = [(); 2].map(|()| ReadAhead::new(&used));
         first.push(&[1; 60]);
-        assert_eq!([first.room(100), second.room(100)], [4, 32]);
+        assert_eq!([first.free_bytes(100), second.free_bytes(100)], [4, 32]);
         second.push(&[2; 32]);
         assert_eq!(first.take(100), [1; 60][..]);
         drop(second);
-        assert_eq!((used.get(), first.room(1 << 30)), (0, MAX_BYTES));
+        assert_eq!((used.get(), first.free_bytes(1 << 30)), (0, MAX_BYTES));
     }
 }

@@ -13,7 +13,7 @@ use zmesh_core::output::TunnelId;
 
 use super::ahead::ReadAhead;
 use super::closing::{CHECK_EVERY, Closing, Tunnel};
-use super::{NEEDS_KEY, admits, report};
+use super::{NEEDS_KEY, admits, report_failure};
 use crate::driver::{Driver, EndpointState, Phase};
 use crate::zmtp::host;
 use crate::zmtp::intake::{ARENA_BYTES, Intake, Read};
@@ -78,7 +78,7 @@ pub(super) fn configure(stream: &Stream) {
 }
 
 /// Serves a connection of the core until it ends, and removes it.
-pub(super) async fn carry(
+pub(super) async fn serve_connection(
     driver: &Driver,
     tunnel: &EndpointState,
     id: TunnelId,
@@ -101,11 +101,13 @@ pub(super) async fn carry(
     connection.run(tunnel, peer).await;
     tunnel.connections.set(tunnel.connections.get() - 1);
     if let Some(error) = driver.tunnel(|it| it.remove(id)) {
-        report(driver, tunnel, &error);
+        report_failure(driver, tunnel, &error);
     }
 }
 
 impl Connection<'_> {
+    /// Moves bytes between the socket and the core, in both directions, until the connection is
+    /// done.
     async fn run(mut self, tunnel: &EndpointState, peer: Peer) {
         let driver = self.driver;
         let id = self.id;
@@ -161,7 +163,7 @@ impl Connection<'_> {
         has_ended_both_ways || self.discarded > MAX_DISCARDED_BYTES
     }
 
-    fn receive(&self, room: usize) -> io::Result<Read> {
+    fn read_socket(&self, room: usize) -> io::Result<Read> {
         let read = Intake::default().read(&mut self.driver.arena.borrow_mut(), |buffer| {
             self.stream.try_read_buf(&mut buffer.limit(room))
         });
@@ -178,8 +180,8 @@ impl Connection<'_> {
         let mut reads = 0;
         // An end of the stream or an error can be ignored here, because the next read finds it
         // again.
-        while let room @ 1.. = self.ahead.room(budget)
-            && let Ok(Read::Data(bytes)) = self.receive(room)
+        while let room @ 1.. = self.ahead.free_bytes(budget)
+            && let Ok(Read::Data(bytes)) = self.read_socket(room)
         {
             self.ahead.push(&bytes);
             reads += 1;
@@ -203,7 +205,7 @@ impl Connection<'_> {
     }
 
     fn read(&mut self, status: &TunnelStatus) -> usize {
-        match self.receive(status.room) {
+        match self.read_socket(status.room) {
             Ok(Read::Data(bytes)) => return self.pass_on(bytes.freeze(), status),
             Ok(Read::Blocked | Read::More) => {}
             Ok(Read::Closed) => {

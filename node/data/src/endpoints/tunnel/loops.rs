@@ -21,12 +21,12 @@ pub(super) fn fingerprint(
     stream: &Stream,
     role: Role,
 ) -> Option<String> {
-    let ends = ends(stream, role).ok()?;
+    let ends = describe_ends(stream, role).ok()?;
     Some(format!("{name} {} {ends}", driver.me.host))
 }
 
 /// Describes the client's end of a connection, followed by the server's end.
-fn ends(stream: &Stream, role: Role) -> io::Result<String> {
+fn describe_ends(stream: &Stream, role: Role) -> io::Result<String> {
     let canonical = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port());
     Ok(match (stream, role) {
         (Stream::Tcp(tcp), _) => {

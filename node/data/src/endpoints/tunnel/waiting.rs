@@ -10,7 +10,7 @@ use zmesh_core::output::TunnelId;
 use super::closing::CHECK_EVERY;
 use super::connection::configure;
 use super::loops::fingerprint;
-use super::{NO_SERVER, admits, name_of, report};
+use super::{NO_SERVER, admits, name_of, report_failure};
 use crate::driver::{Driver, EndpointState};
 use crate::settings::Role;
 use crate::zmtp::stream::{Peer, Stream, has_ended};
@@ -36,7 +36,7 @@ pub(super) async fn for_server(
             None => Some(NO_SERVER.into()),
         };
         if let Some(error) = error {
-            report(driver, tunnel, &error);
+            report_failure(driver, tunnel, &error);
         }
         sleep(RETRY_AFTER).await;
         let is_gone = has_ended(stream.ready(Interest::READABLE));

@@ -37,7 +37,7 @@ pub(super) enum AskError {
 }
 
 /// Sends a request, and reads nothing beyond the header of its final answer.
-pub(super) async fn ask(
+pub(super) async fn send_request(
     stream: &mut dyn Io,
     request: &str,
     time_limit: Duration,
@@ -113,7 +113,7 @@ mod tests {
     async fn status_of(answers: &str) -> Result<u16, AskError> {
         let (mut edge, mut server) = tokio::io::duplex(1 << 20);
         server.write_all(answers.as_bytes()).await.unwrap();
-        let answer = ask(&mut edge, "GET", Duration::from_secs(60)).await?;
+        let answer = send_request(&mut edge, "GET", Duration::from_secs(60)).await?;
         Ok(answer.status.as_u16())
     }
 

@@ -91,7 +91,9 @@ impl Turns {
         Duration::from_millis(self.longest_wait_ms.load(Relaxed))
     }
 
-    pub(super) async fn take(
+    /// Runs one login at a time. After a wrong login, later calls fail with the same error without
+    /// trying. A call that waits longer than [`TURN_TIMEOUT`] runs out of turn.
+    pub(super) async fn run_in_turn(
         &self,
         login: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
@@ -151,7 +153,7 @@ mod tests {
     async fn sent(cause: Cause) -> usize {
         let (turns, sent) = (Turns::default(), Cell::new(0));
         let attempt = || {
-            turns.take(async {
+            turns.run_in_turn(async {
                 sent.set(sent.get() + 1);
                 yield_now().await;
                 Err(cause.with("it fails".into()))
@@ -173,8 +175,8 @@ mod tests {
         let turns = Turns::default();
         let next = tokio::select! {
             biased;
-            never = turns.take(std::future::pending()) => never,
-            next = turns.take(async { Ok(()) }) => next,
+            never = turns.run_in_turn(std::future::pending()) => never,
+            next = turns.run_in_turn(async { Ok(()) }) => next,
         };
         assert!(next.is_ok() && turns.longest_wait() >= TURN_TIMEOUT);
     }

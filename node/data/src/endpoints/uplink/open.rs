@@ -56,6 +56,7 @@ pub(super) struct Opened {
 }
 
 impl Opened {
+    /// Converts the uplink's connection, so that a client session can serve it.
     pub(super) fn into_established(self) -> Established {
         Established {
             stream: self.stream,
@@ -123,13 +124,18 @@ async fn shake_hands(
                 return Err(format!("{TOO_SLOW}, or else check the keys and any proxy"));
             }
             Ok(Ok(connected)) => connected,
-            Ok(Err(error)) if is_websocket => return Err(explain(error, is_encrypted)),
+            Ok(Err(error)) if is_websocket => {
+                return Err(explain_handshake_error(error, is_encrypted));
+            }
             Ok(Err(error)) => {
                 let wrong = timeout(CONNECT_TIMEOUT, wrong_port(target, routes))
                     .await
                     .ok()
                     .flatten();
-                return Err(wrong.map_or_else(|| explain(error, is_encrypted), String::from));
+                return Err(wrong.map_or_else(
+                    || explain_handshake_error(error, is_encrypted),
+                    String::from,
+                ));
             }
             Err(_) if has_answered.load(Relaxed) => return Err(TOO_SLOW.into()),
             Err(_) => return Err(NO_ANSWER.into()),
@@ -165,7 +171,7 @@ async fn wrong_port(target: Target, routes: &Routes) -> Option<&'static str> {
     }
 }
 
-fn explain(error: HandshakeError, is_encrypted: bool) -> String {
+fn explain_handshake_error(error: HandshakeError, is_encrypted: bool) -> String {
     match error {
         HandshakeError::Refused(why) => why,
         HandshakeError::Greeting(GreetingError::NotZmtp) => OTHER_PROGRAM.into(),

@@ -15,7 +15,7 @@ use zmesh_handshake::dial::{Outcome, Round, Start, Target};
 use super::failure::{Cause, Failure};
 use super::open::open;
 use super::route::{Routes, first_hops};
-use super::{is_elected, summarize};
+use super::{is_elected, summarize_errors};
 use crate::driver::{DrainPhase, Driver};
 
 /// The time between two probes, in ping intervals: an hour by default. With a proxy and TLS, a
@@ -58,7 +58,7 @@ struct Failing {
 }
 
 impl Failing {
-    fn error(&self) -> String {
+    fn error_text(&self) -> String {
         match self.last.cause {
             // A reload is necessary: unlike an offline edge, the probes do not retry a refused
             // login by themselves.
@@ -83,13 +83,13 @@ impl Probes {
     }
 
     /// The index and the error of each broken address.
-    fn broken(&self) -> impl Iterator<Item = (usize, String)> {
+    fn broken_addresses(&self) -> impl Iterator<Item = (usize, String)> {
         self.routes
             .iter()
             .enumerate()
             .filter_map(|(index, it)| Some((index, it.failing.as_ref()?)))
             .filter(|(_, it)| it.is_broken)
-            .map(|(index, it)| (index, it.error()))
+            .map(|(index, it)| (index, it.error_text()))
     }
 
     /// Notes that a real uplink has reached this address.
@@ -112,7 +112,15 @@ impl Probes {
             .min_by_key(|(_, due)| *due)
     }
 
-    fn note(&mut self, index: usize, result: Result<(), Failure>, ping: Duration, now: Instant) {
+    /// Records the result of probing address `index`, and schedules its next probe. `ping` is the
+    /// unit of the intervals.
+    fn record_result(
+        &mut self,
+        index: usize,
+        result: Result<(), Failure>,
+        ping: Duration,
+        now: Instant,
+    ) {
         let last_turn = self
             .routes
             .iter()
@@ -170,7 +178,7 @@ pub(super) async fn keep_probing(driver: Rc<Driver>, probes: Rc<RefCell<Probes>>
             let hub = &settings.addresses[index];
             tracing::info!(hub, error, "a new uplink to this address would fail");
         }
-        (probes.borrow_mut()).note(index, result, settings.ping_every(), Instant::now());
+        (probes.borrow_mut()).record_result(index, result, settings.ping_every(), Instant::now());
         report(&driver, &probes.borrow());
     }
 }
@@ -178,7 +186,10 @@ pub(super) async fn keep_probing(driver: Rc<Driver>, probes: Rc<RefCell<Probes>>
 /// Makes the broken addresses known to operators.
 pub(super) fn report(driver: &Driver, probes: &Probes) {
     let uplink = &mut *driver.uplink.borrow_mut();
-    let errors = summarize(&uplink.settings.addresses, probes.broken().collect());
+    let errors = summarize_errors(
+        &uplink.settings.addresses,
+        probes.broken_addresses().collect(),
+    );
     uplink.broken_routes = Some(errors).filter(|it| !it.is_empty());
 }
 
@@ -232,11 +243,11 @@ mod tests {
         probes.restart(3, start);
         let all = std::iter::from_fn(|| {
             let (index, due) = probes.next()?;
-            probes.note(index, result_of(index).map_err(failure), PING, due);
+            probes.record_result(index, result_of(index).map_err(failure), PING, due);
             Some((
                 (due - start).as_secs() / 60,
                 index,
-                probes.broken().count() > 0,
+                probes.broken_addresses().count() > 0,
             ))
         });
         all.take_while(|it| it.0 < 24 * 60).collect()
@@ -275,9 +286,9 @@ mod tests {
         for second in 0..10 {
             let now = start + Duration::from_secs(second);
             probes.restart(1, now);
-            probes.note(0, Err(failure(Cause::Other)), PING, now);
+            probes.record_result(0, Err(failure(Cause::Other)), PING, now);
         }
-        assert_eq!(probes.broken().count(), 0);
+        assert_eq!(probes.broken_addresses().count(), 0);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use super::USER_AGENT;
 use super::failure::{Cause, Failure};
-use super::http::{Answer, AskError, ask};
+use super::http::{Answer, AskError, send_request};
 use crate::settings::{Password, ProxyUrl};
 
 /// Asks the proxy to connect `stream` to `hub`, which has the form `HOST:PORT`. The proxy resolves
@@ -26,9 +26,10 @@ pub(super) async fn connect(
         request += &format!("Proxy-Authorization: Basic {login}\r\n");
     }
 
-    let Failure { cause, text } = match ask(stream, &(request + "\r\n"), time_limit).await {
+    let Failure { cause, text } = match send_request(stream, &(request + "\r\n"), time_limit).await
+    {
         Ok(answer) if answer.status.is_success() => return Ok(()),
-        Ok(answer) => explain(&answer, proxy.user.is_some()),
+        Ok(answer) => explain_answer(&answer, proxy.user.is_some()),
         Err(error @ AskError::Timeout) => {
             format!("{error}: check the proxy, and its route to the hub").into()
         }
@@ -39,7 +40,7 @@ pub(super) async fn connect(
 
 /// Explains an error answer without quoting any of its text, because error pages can echo the
 /// request, including its password.
-fn explain(answer: &Answer, has_user: bool) -> Failure {
+fn explain_answer(answer: &Answer, has_user: bool) -> Failure {
     let schemes = String::from_iter(answer.values("proxy-authenticate")).to_lowercase();
     let (cause, problem, remedy) = match answer.status.as_u16() {
         407 if !schemes.is_empty() && !schemes.contains("basic") => (

@@ -55,7 +55,9 @@ impl Routes {
     /// Returns a connection that is ready for ZMTP, and the address of its first hop.
     pub(super) async fn connect(&self, target: Target) -> Result<(Transport, SocketAddr), Failure> {
         let stream = self.connect_tcp(target).await?;
-        let peer = stream.peer_addr().map_err(|it| self.unreachable(&it))?;
+        let peer = stream
+            .peer_addr()
+            .map_err(|it| self.explain_unreachable(&it))?;
         let Ok(url) = self.settings.addresses[target.index].parse() else {
             return Ok((stream.into(), peer));
         };
@@ -67,13 +69,13 @@ impl Routes {
     /// Connects to the host and port of the hub's address.
     pub(super) async fn connect_tcp(&self, target: Target) -> Result<TcpStream, Failure> {
         let stream = target.connect(CONNECT_TIMEOUT).await;
-        let mut stream = stream.map_err(|it| self.unreachable(&it))?;
+        let mut stream = stream.map_err(|it| self.explain_unreachable(&it))?;
         if let Some(url) = &self.settings.proxy {
             let hub = host_and_port(&self.settings.addresses[target.index]);
             let password = self.settings.proxy_password.as_ref();
             let request = proxy::connect(&mut stream, url, password, &hub, self.step_timeout());
             match password {
-                Some(_) => self.turns.take(request).await?,
+                Some(_) => self.turns.run_in_turn(request).await?,
                 None => request.await?,
             }
         }
@@ -83,12 +85,12 @@ impl Routes {
     /// The error for a first hop whose name has no address.
     pub(super) fn unknown(&self, why: &str) -> String {
         match self.settings.proxy {
-            Some(_) => self.unreachable(&why),
+            Some(_) => self.explain_unreachable(&why),
             None => format!("{why}: check the name, and the name servers"),
         }
     }
 
-    fn unreachable(&self, error: &dyn std::fmt::Display) -> String {
+    fn explain_unreachable(&self, error: &dyn std::fmt::Display) -> String {
         match &self.settings.proxy {
             Some(proxy) => format!(
                 "the proxy {} is unreachable ({error}): check uplink-proxy, and the network to it",

@@ -13,7 +13,7 @@ use tungstenite::protocol::Role;
 
 use super::USER_AGENT;
 use super::failure::{Cause, Failure};
-use super::http::{Answer, ask};
+use super::http::{Answer, send_request};
 use crate::settings::{HubUrl, Trust, Uplink};
 use crate::zmtp::websocket::bridge::{Bridge, REFUSAL_HEADER, SUBPROTOCOL};
 
@@ -48,7 +48,7 @@ pub(super) async fn connect(
          Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
          Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Protocol: {SUBPROTOCOL}\r\n\r\n"
     );
-    let answer = ask(&mut stream, &request, time_limit).await;
+    let answer = send_request(&mut stream, &request, time_limit).await;
     let answer = answer.map_err(|error| {
         format!("the ingress {error}: check its log, and its route to the hub's client port")
     })?;
@@ -60,10 +60,11 @@ pub(super) async fn connect(
     if is_upgraded {
         Ok(Bridge::spawn(Box::new(stream), Role::Client))
     } else {
-        Err(explain(&answer, settings.proxy.is_some()).into())
+        Err(explain_answer(&answer, settings.proxy.is_some()).into())
     }
 }
 
+/// Turns a TLS error into a failure with a remedy. `has_ca` says whether `uplink-ca` is set.
 fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
     use CertificateError::{
         BadSignature, Expired, ExpiredContext, NotValidForNameContext, NotValidYetContext,
@@ -114,7 +115,8 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
     Cause::Certificate.with(format!("the server's certificate {problem}"))
 }
 
-fn explain(answer: &Answer, has_proxy: bool) -> String {
+/// Explains an HTTP answer that refuses the WebSocket upgrade, and names a remedy.
+fn explain_answer(answer: &Answer, has_proxy: bool) -> String {
     let status = answer.status;
     let or_proxy = |text: String| {
         if has_proxy {

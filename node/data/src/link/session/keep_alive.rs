@@ -41,7 +41,7 @@ impl Link<'_> {
             rest.keep_awake();
         }
         match self.driver.rest(|it| rest.handle_tick(it)) {
-            Beat::Ping(bytes) => self.ping(bytes),
+            Beat::Ping(bytes) => self.queue_ping(bytes),
             Beat::Skip => {
                 let was_pinging = self.pings.forget();
                 if was_pinging && side == Side::Dialed {
@@ -53,7 +53,7 @@ impl Link<'_> {
         Ok(())
     }
 
-    fn ping(&mut self, mut before: Vec<u8>) {
+    fn queue_ping(&mut self, mut before: Vec<u8>) {
         before.extend(heartbeat::ping(SILENCE));
         self.pipe.queue(Bytes::from(before));
         let packets = self.pipe.packets().unwrap_or_default();

@@ -46,7 +46,7 @@ impl FromStr for EndpointAddress {
             return Err(FORMS.into());
         }
         match text.split_once("://") {
-            Some(("tcp", rest)) => tcp(rest).ok_or_else(|| FORMS.into()),
+            Some(("tcp", rest)) => parse_tcp(rest).ok_or_else(|| FORMS.into()),
             Some(("ipc", _)) if cfg!(not(unix)) => {
                 Err("this system has no ipc://: use tcp://".into())
             }
@@ -59,7 +59,7 @@ impl FromStr for EndpointAddress {
     }
 }
 
-fn tcp(text: &str) -> Option<EndpointAddress> {
+fn parse_tcp(text: &str) -> Option<EndpointAddress> {
     let (host, port) = text.rsplit_once(':')?;
     let port = if port == "*" { 0 } else { port.parse().ok()? };
     let host = match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {

@@ -11,6 +11,7 @@ use crate::settings::{ConfigError, MAX_RULES, NodeConfig, RuleSubject};
 /// message.
 const MAX_TOPIC_BYTES: usize = 255;
 
+/// Checks the number of endpoints, then each endpoint by itself and against those before it.
 pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), ConfigError> {
     let setting = "endpoint";
     let all = &config.endpoints;
@@ -132,6 +133,7 @@ impl Endpoint {
         })
     }
 
+    /// Describes the first setting of this endpoint that has an invalid value, if any.
     fn wrong_value(&self) -> Option<String> {
         let topics = || self.topic.iter().chain(&self.prefixes);
         if self

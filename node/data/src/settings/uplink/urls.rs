@@ -62,7 +62,7 @@ impl FromStr for HubUrl {
         }
         let uri = text.parse::<Uri>().map_err(|_| FORM)?;
         Ok(Self {
-            server: Server::of(&uri, Some(WSS_PORT)).ok_or(FORM)?,
+            server: Server::from_uri(&uri, Some(WSS_PORT)).ok_or(FORM)?,
             path: uri.path().into(),
         })
     }
@@ -92,7 +92,7 @@ impl FromStr for ProxyUrl {
             .ok_or(FORM)?;
         Ok(Self {
             text: text.into(),
-            server: Server::of(&uri, None).ok_or(FORM)?,
+            server: Server::from_uri(&uri, None).ok_or(FORM)?,
             user: Some(user).filter(|it| !it.is_empty()),
         })
     }
@@ -105,7 +105,7 @@ impl fmt::Display for ProxyUrl {
 }
 
 impl Server {
-    fn of(uri: &Uri, default_port: Option<u16>) -> Option<Self> {
+    fn from_uri(uri: &Uri, default_port: Option<u16>) -> Option<Self> {
         let host = uri.host()?;
         let port = if uri.authority()?.as_str() == host {
             default_port?

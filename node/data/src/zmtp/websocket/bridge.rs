@@ -67,7 +67,7 @@ impl Bridge {
             let (pings, pinged) = watch::channel(Bytes::new());
             let incoming = Incoming::with_role(read, MESSAGE_BYTES, role);
             let end = OnceLock::new();
-            let receiving = receive(incoming, pieces, pings, &end);
+            let receiving = receive_frames(incoming, pieces, pings, &end);
             let sending = send(write, unsent, pinged, role, &end);
             let abandoned = async {
                 let _ = dropped.await;
@@ -94,6 +94,7 @@ impl Bridge {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Polls whether the session can read or write, as far as `interest` asks for them.
     pub(crate) fn poll_ready(&self, interest: Interest, context: &mut Context<'_>) -> Poll<Ready> {
         let mut channels = self.channels();
         let mut ready = Ready::EMPTY;
@@ -153,7 +154,7 @@ impl Bridge {
                 Poll::Pending if count == 0 => return Poll::Pending,
                 Poll::Pending => break,
                 Poll::Ready(room) => room.and_then(|()| {
-                    frames.send_item(frame(OpCode::Data(Data::Binary), part, self.role))
+                    frames.send_item(encode_frame(OpCode::Data(Data::Binary), part, self.role))
                 }),
             };
             sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
@@ -216,7 +217,7 @@ fn without_waiting(
 
 /// Passes received data to the session. Keeps reading after the session has ended, because unread
 /// data would reset the connection before the peer has the session's last bytes.
-async fn receive(
+async fn receive_frames(
     mut incoming: Incoming<ReadHalf<Box<dyn Io>>>,
     pieces: mpsc::Sender<Bytes>,
     pings: watch::Sender<Bytes>,
@@ -247,7 +248,7 @@ async fn send(
     role: Role,
     end: &OnceLock<End>,
 ) -> io::Result<()> {
-    let control = |kind, data: &[u8]| frame(OpCode::Control(kind), data, role);
+    let control = |kind, data: &[u8]| encode_frame(OpCode::Control(kind), data, role);
     loop {
         let next = tokio::select! {
             next = frames.recv() => next,
@@ -268,7 +269,7 @@ async fn send(
     socket.flush().await
 }
 
-fn frame(opcode: OpCode, data: &[u8], sender: Role) -> Vec<u8> {
+fn encode_frame(opcode: OpCode, data: &[u8], sender: Role) -> Vec<u8> {
     let header = FrameHeader {
         opcode,
         mask: (sender == Role::Client).then(rand::random),
@@ -331,9 +332,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_close_frame_names_a_violation_of_the_protocol() {
-        let too_large = frame(OpCode::Data(Data::Binary), &[0; 1 << 17], Role::Client);
-        let text = frame(OpCode::Data(Data::Text), b"text", Role::Client);
-        let close = frame(OpCode::Control(Control::Close), &[], Role::Client);
+        let too_large = encode_frame(OpCode::Data(Data::Binary), &[0; 1 << 17], Role::Client);
+        let text = encode_frame(OpCode::Data(Data::Text), b"text", Role::Client);
+        let close = encode_frame(OpCode::Control(Control::Close), &[], Role::Client);
         for (sent, code) in [(text, 1002_u16), (too_large, 1009), (close, 1000)] {
             let (own, mut peer) = tokio::io::duplex(1 << 20);
             let mut bridge = Bridge::spawn(Box::new(own), Role::Server);
