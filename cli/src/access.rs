@@ -87,7 +87,7 @@ struct Access {
 static ACCESS: OnceLock<Access> = OnceLock::new();
 
 /// Reads the keys. Call it once, before the first connection.
-pub(crate) fn set(args: &AccessArgs) -> Result<()> {
+pub(crate) fn load_keys(args: &AccessArgs) -> Result<()> {
     if let Some(path) = &args.tls_ca {
         tls::trust(path)?;
     }

@@ -130,7 +130,7 @@ impl Address {
     /// Like [`Self::reach`], but also fails if another program than a node listens there.
     pub(crate) fn reach_node(&self, timeout: Duration) -> Result<()> {
         self.reach(timeout)?;
-        http::page(self, "/livez").map(drop)
+        http::get_page(self, "/livez").map(drop)
     }
 
     /// Whether the name has several addresses of one family.

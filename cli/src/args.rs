@@ -121,7 +121,7 @@ pub(crate) enum Verb {
 /// Runs the command, unless its keys could not be read.
 pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
     if let (Verb::Check(args), Err(error)) = (&cli.verb, &access) {
-        return check::unknown(args, error);
+        return check::report_unknown(args, error);
     }
     access?;
     match cli.verb {

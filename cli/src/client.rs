@@ -35,7 +35,7 @@ pub(crate) fn node(target: &Target) -> String {
 
 /// The options for the nodes of a command, beginning with the one in use.
 pub(crate) fn options(target: &Target) -> Options {
-    access::options(target.list()).on_event(reporter(target))
+    access::options(target.list()).on_event(event_reporter(target))
 }
 
 /// Waits until a node accepts the command, or explains why none does.
@@ -58,7 +58,7 @@ pub(crate) fn reach_or(
 }
 
 /// Reports events on stderr.
-pub(crate) fn reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> {
+pub(crate) fn event_reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> {
     let has_several = target.has_several();
     let is_lost = AtomicBool::new(false);
     move |event| match event {

@@ -11,7 +11,7 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 /// Milliseconds since 1970 as `2026-11-26 19:45:24.123`. After the year 9999, they stay a number.
-pub(crate) fn utc(ms: u64) -> String {
+pub(crate) fn format_utc(ms: u64) -> String {
     let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000) else {
         return ms.to_string();
     };
@@ -33,10 +33,10 @@ mod tests {
 
     #[test]
     fn timestamps_are_written_in_utc() {
-        assert_eq!(utc(0), "1970-01-01 00:00:00.000");
-        assert_eq!(utc(951_827_696_789), "2000-02-29 12:34:56.789");
-        assert_eq!(utc(1_795_729_410_102), "2026-11-26 21:43:30.102");
-        assert_eq!(utc(u64::MAX), "18446744073709551615");
+        assert_eq!(format_utc(0), "1970-01-01 00:00:00.000");
+        assert_eq!(format_utc(951_827_696_789), "2000-02-29 12:34:56.789");
+        assert_eq!(format_utc(1_795_729_410_102), "2026-11-26 21:43:30.102");
+        assert_eq!(format_utc(u64::MAX), "18446744073709551615");
     }
 
     #[test]

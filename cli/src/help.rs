@@ -20,7 +20,7 @@ const GROUPS: [(&str, &str); 7] = [
 ];
 
 /// Gives the program its grouped help.
-pub(crate) fn grouped(program: Command) -> Command {
+pub(crate) fn with_grouped_help(program: Command) -> Command {
     let styles = program.get_styles();
     let header = styles.get_header();
     let literal = styles.get_literal();
@@ -31,7 +31,7 @@ pub(crate) fn grouped(program: Command) -> Command {
     for (heading, names) in GROUPS {
         let _ = writeln!(text, "\n{header}{heading}:{header:#}");
         for name in names.split(' ') {
-            if let Some(about) = about(&program, name) {
+            if let Some(about) = command_summary(&program, name) {
                 let _ = writeln!(text, "  {literal}{name:width$}{literal:#}  {about}");
             }
         }
@@ -45,7 +45,7 @@ pub(crate) fn grouped(program: Command) -> Command {
 }
 
 /// The line about a command, if this system has it.
-fn about(program: &Command, name: &str) -> Option<String> {
+fn command_summary(program: &Command, name: &str) -> Option<String> {
     // clap adds this one later.
     if name == "help" {
         return Some("Print this list, or the help of a command".into());
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn every_command_is_listed_in_one_group() {
-        let mut program = grouped(Cli::command());
+        let mut program = with_grouped_help(Cli::command());
         let help = program.render_help().to_string();
         assert!(help.contains("\nFind a fault:\n  doctor "), "{help}");
         let (listed, _) = help.split_once("Options:").expect("options follow");

@@ -100,20 +100,20 @@ impl std::error::Error for Hung {}
 /// Sends a GET request for `/api/v1/…` to a node.
 pub(crate) fn get(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
     let request = authorize(node, agent().get(url(node, path))).query_pairs(query.iter().copied());
-    answer(node, request.call(), NotFound::for_query(query))
+    read_answer(node, request.call(), NotFound::for_query(query))
 }
 
 /// Sends a POST request for `/api/v1/…` to a node.
 pub(crate) fn post(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
     let request = authorize(node, agent().post(url(node, path))).query_pairs(query.iter().copied());
-    answer(node, request.send_empty(), NotFound::for_query(query))
+    read_answer(node, request.send_empty(), NotFound::for_query(query))
 }
 
 /// Sends a DELETE request for `/api/v1/…` to a node.
 pub(crate) fn delete(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
     let request =
         authorize(node, agent().delete(url(node, path))).query_pairs(query.iter().copied());
-    answer(node, request.call(), NotFound::Path)
+    read_answer(node, request.call(), NotFound::Path)
 }
 
 /// Gets a page of a backup, or posts a part of one.
@@ -132,7 +132,7 @@ pub(crate) fn transfer(
             .send(body),
         None => authorize(node, agent.get(url(node, path)).query_pairs(query)).call(),
     };
-    answer(node, result, NotFound::Path)
+    read_answer(node, result, NotFound::Path)
 }
 
 /// Whether a node answers at once, and is neither joining nor leaving.
@@ -146,7 +146,7 @@ pub(crate) fn is_ready(node: &Address) -> bool {
 }
 
 /// A page outside the API, such as `/metrics`, with the value of its `Date` header.
-pub(crate) fn page(node: &Address, path: &str) -> Result<(String, Option<String>)> {
+pub(crate) fn get_page(node: &Address, path: &str) -> Result<(String, Option<String>)> {
     let request = authorize(node, agent().get(format!("{}{path}", tls::origin(node))));
     let request = request.config().timeout_global(Some(PAGE_TIMEOUT)).build();
     let result = request.call();
@@ -154,7 +154,7 @@ pub(crate) fn page(node: &Address, path: &str) -> Result<(String, Option<String>
         let header = response.headers().get("date")?;
         Some(header.to_str().ok()?.to_string())
     });
-    match answer(node, result, NotFound::Path)? {
+    match read_answer(node, result, NotFound::Path)? {
         Answer::Body(body) => Ok((body, date)),
         Answer::Refused(reason) => bail!("{node} has no answer: {}", printable(&reason)),
     }
@@ -196,13 +196,14 @@ fn agent_with(timeout: Duration) -> ureq::Agent {
     tls::agent(config)
 }
 
-fn answer(node: &Address, result: HttpResult, not_found: NotFound) -> Result<Answer> {
+/// Reads a response, and sorts it by status into a body, a refusal or an error.
+fn read_answer(node: &Address, result: HttpResult, not_found: NotFound) -> Result<Answer> {
     let mut response = result.map_err(|error| match error {
         ureq::Error::Io(error) if tls::is_used(node) && is_disconnect(&error) => anyhow!(
             "{node} does not answer HTTPS: is this a client port with --tls-cert and --tls-key?"
         ),
         ureq::Error::Io(error) if tls::is_used(node) && error.kind() == ErrorKind::InvalidData => {
-            tls::failure(node, &error)
+            tls::handshake_error(node, &error)
         }
         ureq::Error::Io(error) if is_disconnect(&error) && node.is_other_port() => {
             node.wrong_port()

@@ -78,14 +78,15 @@ fn version() -> &'static str {
 }
 
 fn run(command: clap::Command) -> std::process::ExitCode {
-    let command = help::grouped(command).mut_subcommands(|verb| verb.mut_args(without_empty));
+    let command =
+        help::with_grouped_help(command).mut_subcommands(|verb| verb.mut_args(without_empty));
     let matches = command.try_get_matches_from(arguments());
     let parsed = matches.and_then(|matches| {
         let access = access::AccessArgs::of_verb(&matches)?;
         Ok((args::Cli::from_arg_matches(&matches)?, access))
     });
     match parsed {
-        Ok((cli, access)) => exit::code(args::run(cli, access::set(&access))),
+        Ok((cli, access)) => exit::code(args::run(cli, access::load_keys(&access))),
         Err(error) => exit::of_arguments(&error),
     }
 }

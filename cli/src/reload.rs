@@ -103,7 +103,7 @@ impl Reloader {
     /// Applies all changes, or none if one of them is refused.
     fn apply(&self, settings: &mut Settings) -> Result<Applied, String> {
         let new = Settings::load(&self.sources).map_err(|error| format!("{error:#}"))?;
-        let changes = compare(settings, &new)?;
+        let changes = describe_changes(settings, &new)?;
         let mut warnings = new.warnings();
         if changes.is_empty() {
             self.node.reload(Reload::Unchanged);
@@ -125,7 +125,7 @@ impl Reloader {
 }
 
 /// Describes the changes. The error lists changes that need a restart.
-fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
+fn describe_changes(old: &Settings, new: &Settings) -> Result<String, String> {
     let (reloadable, needs_restart): (Vec<_>, Vec<_>) = SETTINGS
         .iter()
         .filter_map(|setting| {
@@ -201,7 +201,7 @@ mod tests {
             "service = \"a:rep-port=1\"",
             "work-queue = \"a:pull-port=1\"",
         ] {
-            let changes = compare(&settings(""), &settings(new)).expect("allowed");
+            let changes = describe_changes(&settings(""), &settings(new)).expect("allowed");
             assert!(changes.contains(" [] -> [ {"), "{changes}");
         }
     }
@@ -222,7 +222,7 @@ mod tests {
                 settings
             });
             assert_eq!(
-                compare(&old, &new),
+                describe_changes(&old, &new),
                 Ok("the files of keys and clients".into())
             );
         }
@@ -232,7 +232,7 @@ mod tests {
     fn a_long_value_is_truncated() {
         let rule = |index| format!("[[queue]]\nprefix = \"Ä{index}\"\npolicy = \"block\"\n");
         let rules: String = (0..250).map(rule).collect();
-        let changes = compare(&settings(""), &settings(&rules)).expect("allowed");
+        let changes = describe_changes(&settings(""), &settings(&rules)).expect("allowed");
         assert_eq!(
             changes.chars().count(),
             "queue [] -> …".chars().count() + 1000
@@ -248,15 +248,15 @@ mod tests {
         let old = settings("queue-size = \"1MiB\"\nport = 7000");
         let new = "queue-size = \"2MiB\"\nlog = \"debug\"\n";
         let rule = "[[queue]]\nprefix = \"A\"\npolicy = \"block\"\n";
-        assert_eq!(compare(&old, &old), Ok(String::new()));
+        assert_eq!(describe_changes(&old, &old), Ok(String::new()));
         assert_eq!(
-            compare(&old, &settings(&format!("{new}port = 7000\n{rule}"))),
+            describe_changes(&old, &settings(&format!("{new}port = 7000\n{rule}"))),
             Ok("queue-size \"1MiB\" -> \"2MiB\", \
                 queue [] -> [ { prefix = \"A\", policy = \"block\" }, ], \
                 log \"info\" -> \"debug\""
                 .into()),
         );
-        let refused = compare(&old, &settings(&format!("{new}zone = \"z\"")));
+        let refused = describe_changes(&old, &settings(&format!("{new}zone = \"z\"")));
         assert_eq!(
             refused,
             Err(

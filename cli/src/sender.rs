@@ -35,6 +35,7 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
+    /// Connects to the target, and opens a publisher or a pusher there.
     pub(crate) fn open(
         target: &Target,
         to: Destination<'_>,
@@ -67,6 +68,8 @@ impl Sender {
         })
     }
 
+    /// Sends one message, and waits for a node that restarts. A message that is refused as invalid
+    /// is reported and counted, but is no error.
     pub(crate) fn send(&mut self, body: impl Body) -> Result<()> {
         let mut connected_at = Instant::now();
         while let Err(error) = client::wait(self.sender.send(&body)) {

@@ -21,13 +21,13 @@ impl ServiceManager {
     pub(crate) fn reload<T, E>(&self, reload: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         self.notify(|state| state.reloading());
         let result = reload();
-        self.notify(|state| state.reloaded(result.is_ok()));
+        self.notify(|state| state.reloaded_message(result.is_ok()));
         result
     }
 
     /// The node drains for at most this time.
     pub(crate) fn stopping(&self, timeout: Duration) {
-        self.notify(|state| Some(state.stopping(timeout)));
+        self.notify(|state| Some(state.begin_stop(timeout)));
     }
 
     /// Replaces the status that people see.
@@ -68,7 +68,7 @@ impl State {
         is_ready.then(|| format!("RELOADING=1\n{}", monotonic_time()))
     }
 
-    fn reloaded(&self, accepted: bool) -> Option<String> {
+    fn reloaded_message(&self, accepted: bool) -> Option<String> {
         let Self::Ready(status) = self else {
             return None;
         };
@@ -81,7 +81,7 @@ impl State {
     }
 
     /// Asks for enough time, in case that the limit of the service manager is shorter.
-    fn stopping(&mut self, timeout: Duration) -> String {
+    fn begin_stop(&mut self, timeout: Duration) -> String {
         *self = Self::Stopping;
         format!(
             "STOPPING=1\nEXTEND_TIMEOUT_USEC={}\nSTATUS=Draining, for at most {} s",
@@ -110,10 +110,16 @@ mod tests {
     #[test]
     fn a_reload_is_reported_only_while_the_node_is_ready() {
         let mut state = State::default();
-        assert_eq!((state.reloading(), state.reloaded(true)), (None, None));
+        assert_eq!(
+            (state.reloading(), state.reloaded_message(true)),
+            (None, None)
+        );
         state.ready("127.0.0.1:5555");
-        assert!(state.reloading().is_some() && state.reloaded(true).is_some());
-        state.stopping(Duration::ZERO);
-        assert_eq!((state.reloading(), state.reloaded(true)), (None, None));
+        assert!(state.reloading().is_some() && state.reloaded_message(true).is_some());
+        state.begin_stop(Duration::ZERO);
+        assert_eq!(
+            (state.reloading(), state.reloaded_message(true)),
+            (None, None)
+        );
     }
 }

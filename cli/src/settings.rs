@@ -144,8 +144,8 @@ impl Settings {
         let folder = path.and_then(Path::parent).unwrap_or(Path::new(""));
         let from_file = from_file.into_iter().map(|origin| Origin {
             given: match origin.setting.name {
-                tunnels::NAME => tunnels::within(origin.given, folder),
-                endpoints::NAME => endpoints::within(origin.given, folder),
+                tunnels::NAME => tunnels::resolve_paths(origin.given, folder),
+                endpoints::NAME => endpoints::resolve_paths(origin.given, folder),
                 DATA_DIR if origin.given.optional_path() != Ok(None) => origin.given.within(folder),
                 name if security::PATHS.contains(&name) => origin.given.within(folder),
                 _ => origin.given,
@@ -154,7 +154,7 @@ impl Settings {
         });
 
         let from_file = Vec::from_iter(from_file);
-        let from_flags = flags(&sources.flags)?;
+        let from_flags = flag_origins(&sources.flags)?;
         let mut overridden = warnings::replaced_rules(&from_file, &variables.settings, &from_flags);
         overridden.extend(warnings::overridden_folder(&from_file, &variables.settings));
         overridden.extend(warnings::overridden_edition(
@@ -168,7 +168,7 @@ impl Settings {
             .chain(variables.settings)
             .chain(from_flags);
         let host_name = || host_name(Path::new("/proc/sys/kernel/hostname"));
-        let settings = Self::of(given, sources.memory, host_name)?;
+        let settings = Self::from_origins(given, sources.memory, host_name)?;
         Ok(Self {
             overridden,
             ..settings
@@ -194,7 +194,7 @@ impl Settings {
 
     /// What is valid, but probably not what the user has meant.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        [warnings::of(&self.node), self.overridden.clone()].concat()
+        [warnings::collect(&self.node), self.overridden.clone()].concat()
     }
 
     /// Fails if a node would not start with these settings, or could not change to them from those
@@ -206,14 +206,16 @@ impl Settings {
 
     /// The settings from a file with this text, on a host with this name.
     pub(crate) fn of_file(text: &str, host: &str) -> Result<Self> {
-        Self::of(
+        Self::from_origins(
             file::parse("settings.toml", text)?,
             None,
             || Ok(host.into()),
         )
     }
 
-    fn of(
+    /// Applies the given values to the defaults, which are first fitted to the memory limit, and
+    /// checks the result. `host_name` is only called if the node has no other name.
+    fn from_origins(
         given: impl IntoIterator<Item = Origin>,
         memory: Option<usize>,
         host_name: impl FnOnce() -> Result<String>,
@@ -347,7 +349,7 @@ fn find(name: &str) -> Option<&'static Setting> {
 }
 
 /// The name most similar to a misspelled one.
-fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+fn most_similar<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let wrong = wrong.replace('_', "-").to_lowercase();
     names.max_by(|one, other| {
         let one = strsim::jaro_winkler(&wrong, one);
@@ -356,7 +358,7 @@ fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a 
     })
 }
 
-fn flags(given: &[(&'static str, Given)]) -> Result<Vec<Origin>> {
+fn flag_origins(given: &[(&'static str, Given)]) -> Result<Vec<Origin>> {
     given
         .iter()
         .map(|(name, given)| {

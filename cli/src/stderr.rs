@@ -194,7 +194,7 @@ impl Write for Writer {
 /// them.
 fn write_now(line: &[u8]) -> io::Result<()> {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
-    let line = clean(&String::from_utf8_lossy(line), *COLOUR) + "\n";
+    let line = escape_controls(&String::from_utf8_lossy(line), *COLOUR) + "\n";
     #[cfg(windows)]
     if let Some(written) = crate::windows::log::write(line.as_bytes()) {
         return written;
@@ -218,7 +218,7 @@ fn write_now(line: &[u8]) -> io::Result<()> {
 
 /// Escapes control characters in a form that is also valid JSON. If stderr is a terminal with
 /// colours, the escape character of colours stays.
-fn clean(line: &str, has_colour: bool) -> String {
+fn escape_controls(line: &str, has_colour: bool) -> String {
     let mut clean = String::with_capacity(line.len() + 1);
     for c in line.chars() {
         match c {
@@ -238,7 +238,10 @@ mod tests {
     #[test]
     fn a_line_stays_one_line_and_cannot_move_the_cursor() {
         let line = "größe\x1b[2J\r\n\u{9b}a";
-        assert_eq!(clean(line, false), r"größe\u001b[2J\r\n\u009ba");
-        assert_eq!(clean("\x1b[33mWARN\x1b[0m", true), "\x1b[33mWARN\x1b[0m");
+        assert_eq!(escape_controls(line, false), r"größe\u001b[2J\r\n\u009ba");
+        assert_eq!(
+            escape_controls("\x1b[33mWARN\x1b[0m", true),
+            "\x1b[33mWARN\x1b[0m"
+        );
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Target {
     nodes: Vec<Address>,
     #[arg(skip)]
     current: OnceLock<usize>,
-    /// Read before the command runs: see [`crate::access::set`].
+    /// Read before the command runs: see [`crate::access::load_keys`].
     #[command(flatten)]
     _access: AccessArgs,
 }
@@ -35,17 +35,17 @@ impl Target {
 
     /// The node in use. If none is ready at first, it is the first one that answers at all.
     pub(crate) fn node(&self) -> &Address {
-        &self.nodes[self.index()]
+        &self.nodes[self.current_index()]
     }
 
     /// All nodes with commas between them, beginning with the one in use.
     pub(crate) fn list(&self) -> String {
         let mut nodes: Vec<_> = self.nodes.iter().map(Address::to_string).collect();
-        nodes.rotate_left(self.index());
+        nodes.rotate_left(self.current_index());
         nodes.join(",")
     }
 
-    fn index(&self) -> usize {
+    fn current_index(&self) -> usize {
         if !self.has_several() {
             return 0;
         }

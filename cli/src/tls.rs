@@ -56,7 +56,7 @@ pub(crate) fn agent(config: ureq::config::Config) -> ureq::Agent {
 }
 
 /// The error for a failed handshake.
-pub(crate) fn failure(node: &Address, error: &dyn Display) -> anyhow::Error {
+pub(crate) fn handshake_error(node: &Address, error: &dyn Display) -> anyhow::Error {
     let remedy = match error.to_string() {
         text if text.to_lowercase().contains("expired") => "renew the node's certificate",
         text if text.contains("not valid for name") => "use a name that the certificate has",

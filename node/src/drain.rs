@@ -216,7 +216,7 @@ impl Drain {
             timeout_seconds = self.timeout().as_secs_f64(),
             "draining: handing data over, and disconnecting clients last"
         );
-        let in_time = tokio::time::timeout(timeout, self.wait()).await;
+        let in_time = tokio::time::timeout(timeout, self.wait_until_drained()).await;
         self.conclude(in_time.is_ok()).await
     }
 
@@ -261,7 +261,7 @@ impl Drain {
     }
 
     /// Waits until the node can stop.
-    async fn wait(&self) {
+    async fn wait_until_drained(&self) {
         let Some(drained) = self.data.ask(|driver| Arc::clone(&driver.drained)).await else {
             return;
         };
@@ -309,6 +309,7 @@ impl Drain {
         self.status.subscribe()
     }
 
+    /// The drain's progress and remaining work. `None` if the data thread has ended.
     pub(crate) async fn report(&self, phase: &str) -> Option<report::Drain> {
         let read = |driver: &Driver| (Remaining::of(driver), account::waits_for(driver));
         let (remaining, waits_for) = self.data.ask(read).await?;

@@ -26,7 +26,7 @@ use zmesh_partition::PARTITIONS;
 use self::addresses::Addresses;
 use self::latch::Latch;
 use self::memory::log_memory;
-use self::ports::{bind, bind_endpoints, log_access, supported};
+use self::ports::{bind, bind_endpoints, log_access, supported_address};
 use self::reload::ReloadRequest;
 pub use self::reload::{Reload, ReloadHandle};
 use crate::auth::Guard;
@@ -110,7 +110,7 @@ impl Node {
         dropped_log_lines: fn() -> u64,
     ) -> Result<Self, StartError> {
         config.check()?;
-        config.bind = supported(config.bind);
+        config.bind = supported_address(config.bind);
         let clients = bind("clients", "--port", &config, Some(config.port))?;
         let link_port = config.link_port.or(config.port_after(2));
         let links = bind("links", "--link-port", &config, link_port)?;
@@ -286,6 +286,8 @@ struct Started {
     dropped_log_lines: fn() -> u64,
 }
 
+/// Starts the data thread's work and the control thread, and connects them. Returns the control
+/// thread's handle.
 fn spawn_control(
     started: Started,
     data: data::IdleThread,
@@ -303,7 +305,7 @@ fn spawn_control(
     let (phase, phases) = watch::channel(Phase::Joining);
     let (views, view) = watch::channel(Arc::new(View::empty(gossip.watch().borrow().clone())));
     let guard = started.guard;
-    let handles = handles(&config, &gossip, &events, &guard, to_http, phase.clone());
+    let handles = data_thread_handles(&config, &gossip, &events, &guard, to_http, phase.clone());
     let (endpoints, followed) = watch::channel(endpoints::wanted(&config));
     let (web, web_clients) = Web::new(&config.limits);
     let settings = data::Settings {
@@ -378,7 +380,7 @@ fn run_control(
     channels: Channels,
     status: &Arc<Latch>,
 ) {
-    let ended = runtime.block_on(control(&gossip, shared, channels, status));
+    let ended = runtime.block_on(run_control_tasks(&gossip, shared, channels, status));
     gossip.stop();
     data.stop();
     runtime.shutdown_timeout(HTTP_TIMEOUT);
@@ -396,7 +398,7 @@ struct Channels {
 }
 
 /// Runs all tasks of the control thread.
-async fn control(
+async fn run_control_tasks(
     gossip: &Gossip,
     shared: Shared,
     channels: Channels,
@@ -409,7 +411,7 @@ async fn control(
     let follow = tokio::spawn(follow);
     tokio::spawn(publish_phase(Arc::clone(&shared), Arc::clone(status)));
     tokio::spawn(control::watch_drops(Arc::clone(&shared)));
-    tokio::spawn(reload::follow(
+    tokio::spawn(reload::apply_reloads(
         Arc::clone(&shared),
         channels.reloads,
         channels.endpoints,
@@ -423,7 +425,7 @@ async fn control(
 }
 
 /// The handles that the data thread needs from other threads.
-fn handles(
+fn data_thread_handles(
     config: &NodeConfig,
     gossip: &Gossip,
     events: &Events,

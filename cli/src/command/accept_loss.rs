@@ -31,6 +31,8 @@ pub(crate) struct AcceptLossArgs {
     confirm: Confirm,
 }
 
+/// Tells the mesh to stop waiting for absent members, if the user agrees. The outcome is negative
+/// unless all nodes confirm.
 pub(crate) fn run(args: &AcceptLossArgs) -> Result<Outcome> {
     if !args
         .confirm

@@ -55,7 +55,7 @@ Examples:
   zmesh owner STOCK.AAPL --json | jq -r .owner";
 
 /// Queries the node, and prints its JSON or the result of `table`.
-pub(super) fn answer<T: DeserializeOwned>(
+pub(super) fn query_and_print<T: DeserializeOwned>(
     args: &AskArgs,
     path: &str,
     query: &[(&str, &str)],

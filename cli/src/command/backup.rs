@@ -100,6 +100,8 @@ pub(crate) struct RestoreArgs {
 #[error("{}", printable(.0))]
 struct Unavailable(String);
 
+/// Saves the mesh's tasks and values in a file. It only replaces a file that is a backup. The
+/// outcome is negative if data is missing.
 pub(crate) fn backup(args: &BackupArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     let path = &args.file;
@@ -283,6 +285,8 @@ fn missing_in(plan: &BackupPlan) -> BTreeSet<String> {
     missing
 }
 
+/// Sends a backup or a node's data file to the mesh, part by part. A restore that has stopped can
+/// be repeated.
 pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     let path = &args.file;
@@ -295,11 +299,11 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
     let rows = DataFile::load(path);
     let mut rows = rows.with_context(|| format!("cannot read {}", path.display()))?;
     scope::restrict(&mut rows, &args.queue)?;
-    if let Some(note) = scope::pauses(&rows) {
+    if let Some(note) = scope::pause_note(&rows) {
         stderr::print(&note);
     }
 
-    if let Some(warning) = scope::repeats(&rows)
+    if let Some(warning) = scope::repeat_warning(&rows)
         && args.again
         && args.queue.is_empty()
     {
@@ -339,6 +343,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
     })
 }
 
+/// The counts of a restore, with advice on finished and refused items.
 fn summary(all: &Restored, again: bool) -> String {
     let line = |what: &str, outcomes: Outcomes| {
         let counts = [

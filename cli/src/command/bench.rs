@@ -178,6 +178,7 @@ const MAX_CLIENTS: i64 = 2000;
 /// Maximum number of nodes to start, as for `zmesh dev`.
 const MAX_NODES: i64 = 64;
 
+/// Runs the chosen benchmark, and prints its report.
 pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
     anyhow::ensure!(args.size <= MAX_SIZE, "--size must be at most 64MiB");
     let plan = |path| args.plan(path);
@@ -255,7 +256,7 @@ impl BenchArgs {
         let (started, mut paths) = if self.start {
             Started::all(self.layout())?
         } else {
-            (Started::default(), vec![self.mesh()?])
+            (Started::default(), vec![self.mesh_path()?])
         };
         if self.rust
             && let Path::Mesh { from, to } = paths[0].clone()
@@ -276,7 +277,7 @@ impl BenchArgs {
         Ok((started, paths))
     }
 
-    fn mesh(&self) -> Result<Path> {
+    fn mesh_path(&self) -> Result<Path> {
         let nodes = self.to.len();
         anyhow::ensure!(
             nodes <= self.subscribers.into(),
@@ -362,7 +363,7 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
         }
         _ => {
             let plan = queue::Plan {
-                path: args.mesh()?,
+                path: args.mesh_path()?,
                 size,
                 count,
                 runs: args.runs.unwrap_or(1),

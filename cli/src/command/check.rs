@@ -108,7 +108,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Outcome> {
         return Ok(Outcome::Done);
     }
     let node = args.target.node();
-    let snapshots = take_snapshots(|| snapshot(node), || thread::sleep(args.interval));
+    let snapshots = take_snapshots(|| take_snapshot(node), || thread::sleep(args.interval));
     report(args, snapshots)
 }
 
@@ -140,10 +140,10 @@ fn answering(mesh: &Mesh) -> BTreeSet<&str> {
 }
 
 /// Reports an error that prevents the check.
-pub(crate) fn unknown(args: &CheckArgs, error: &anyhow::Error) -> Result<Outcome> {
+pub(crate) fn report_unknown(args: &CheckArgs, error: &anyhow::Error) -> Result<Outcome> {
     report(
         args,
-        Err(unanswered(
+        Err(no_snapshot_finding(
             args.target.node(),
             Level::Unknown,
             format!("{error:#}"),
@@ -186,11 +186,11 @@ fn check(args: &CheckArgs, snapshots: Snapshots) -> Checked {
 }
 
 /// Takes a snapshot of the mesh. The error is the finding that explains the failure.
-fn snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
+fn take_snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
     let body = match http::get(node, "mesh", &[]) {
         Ok(Answer::Body(body)) => body,
         Ok(Answer::Refused(reason)) => {
-            return Err(unanswered(
+            return Err(no_snapshot_finding(
                 node,
                 Level::Critical,
                 format!("{node} has no answer: {reason}"),
@@ -204,14 +204,15 @@ fn snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
             } else {
                 Level::Critical
             };
-            return Err(unanswered(node, level, format!("{error:#}")));
+            return Err(no_snapshot_finding(node, level, format!("{error:#}")));
         }
     };
-    http::read(node, &body).map_err(|error| unanswered(node, Level::Unknown, format!("{error:#}")))
+    http::read(node, &body)
+        .map_err(|error| no_snapshot_finding(node, Level::Unknown, format!("{error:#}")))
 }
 
 /// The node that was asked gives no snapshot.
-fn unanswered(node: &Address, level: Level, text: String) -> Box<Finding> {
+fn no_snapshot_finding(node: &Address, level: Level, text: String) -> Box<Finding> {
     let remedy = match level {
         Level::Unknown => "correct the arguments of this command",
         _ => NODE_SILENT.remedy,

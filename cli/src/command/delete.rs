@@ -33,6 +33,7 @@ pub(crate) struct DeleteArgs {
     prefix: String,
 }
 
+/// Deletes the last values under a prefix, page by page, if the user agrees.
 pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
     crate::text::hint_at_wildcard(&args.prefix);
     let found = find(args);
@@ -42,7 +43,10 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
         stderr::print(&warning);
     }
 
-    if !args.confirm.ask(&question(&args.prefix, found.as_ref()))? {
+    if !args
+        .confirm
+        .ask(&confirmation_question(&args.prefix, found.as_ref()))?
+    {
         return Ok(Outcome::Negative);
     }
     let node = args.ask.target.node();
@@ -100,7 +104,7 @@ fn overmatch_warning(prefix: &str, found: &Values) -> Option<String> {
     })
 }
 
-fn question(prefix: &str, found: Option<&Values>) -> String {
+fn confirmation_question(prefix: &str, found: Option<&Values>) -> String {
     let Some(found) = found.filter(|it| !it.values.is_empty()) else {
         return match prefix {
             "" => "Delete all last values?".into(),
@@ -129,7 +133,7 @@ mod tests {
         let topics = ["USER.1", "USER.10", "USER.11", "USER.12"];
         let found = Values::of_messages(&topics.map(|it| vec![it.into(), "x".into()]));
         assert_eq!(
-            question("USER.1", Some(&found)),
+            confirmation_question("USER.1", Some(&found)),
             "Delete the last values of 4 topics (USER.1, USER.10, USER.11, …)?"
         );
         assert!(overmatch_warning("USER.1", &found).is_some_and(|it| it.contains("USER.10")));

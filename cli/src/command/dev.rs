@@ -74,6 +74,7 @@ pub(crate) struct DevArgs {
     log: String,
 }
 
+/// Runs a local mesh until a signal stops it. Its nodes are stopped after an error, too.
 pub(crate) fn run(args: &DevArgs) -> Result<Outcome> {
     stderr::start();
     let flags = Flags::new(args)?;

@@ -73,6 +73,7 @@ struct Diagnosis {
     notes: Vec<Finding>,
 }
 
+/// Examines the mesh, and prints problems and notes. Only problems make the outcome negative.
 pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
     if access::try_keys(args.ask.target.node())? && access::token().is_none() {
         let note = Finding::new(
@@ -106,7 +107,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
             "notes": diagnosis.notes,
         }))?
     } else {
-        text(&survey, &diagnosis)
+        format_diagnosis(&survey, &diagnosis)
     };
     output::print(&text)?;
     Ok(if is_healthy {
@@ -146,7 +147,7 @@ fn note_uplink(survey: &Survey, diagnosis: &mut Diagnosis) {
     }
 }
 
-fn text(survey: &Survey, diagnosis: &Diagnosis) -> String {
+fn format_diagnosis(survey: &Survey, diagnosis: &Diagnosis) -> String {
     let format_finding = |kind: &str, finding: &Finding| {
         let text = printable(&finding.text);
         let remedy = printable(&finding.remedy);

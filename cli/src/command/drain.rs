@@ -43,6 +43,8 @@ pub(crate) struct DrainArgs {
     ask: AskArgs,
 }
 
+/// Drains one node, and prints its progress until it ends. The outcome is negative if the drain is
+/// incomplete or loses data.
 pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     if args.ask.target.has_several() {
         bail!("this stops one node: name exactly one with --node");
@@ -58,7 +60,7 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
         })?;
         (body, report) = read(node, answer)?;
         if !is_over(&report) {
-            stderr::print(&progress(&report));
+            stderr::print(&progress_line(&report));
         }
     }
 
@@ -66,7 +68,7 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     output::print(&if args.ask.json {
         body
     } else {
-        summary(&report) + &abandoned(&report)
+        summary(&report) + &describe_abandoned(&report)
     })?;
 
     let nothing_lost =
@@ -109,15 +111,16 @@ fn wait_for_end(node: &Address) {
 }
 
 /// The remaining work, in one line.
-fn progress(report: &Drain) -> String {
+fn progress_line(report: &Drain) -> String {
     let seconds = report.seconds;
     let waits_for = printable(&report.waits_for);
-    match left(report) {
+    match describe_remaining(report) {
         left if left.is_empty() => format!("{seconds:.0} s: waits for {waits_for}"),
         left => format!("{seconds:.0} s: waits for {waits_for}; left: {left}"),
     }
 }
 
+/// How the drain ended, with what it dropped or left behind.
 fn summary(report: &Drain) -> String {
     let name = printable(&report.node);
     let seconds = report.seconds;
@@ -149,7 +152,7 @@ fn summary(report: &Drain) -> String {
         return format!("{name} drained in {seconds:.1} s: {dropped}");
     }
 
-    let left = left(report);
+    let left = describe_remaining(report);
     let mut lines = vec![format!(
         "{name} ended after {seconds:.0} s, before everything was delivered: {dropped}, \
          left were {left}"
@@ -184,7 +187,7 @@ fn summary(report: &Drain) -> String {
 }
 
 /// A line for each kind of work that the drain has given up.
-fn abandoned(report: &Drain) -> String {
+fn describe_abandoned(report: &Drain) -> String {
     let counts = [
         (
             report.abandoned.jobs,
@@ -200,7 +203,8 @@ fn abandoned(report: &Drain) -> String {
     counts.map(line).collect()
 }
 
-fn left(report: &Drain) -> String {
+/// The work that was left when the drain ended, as a list with commas.
+fn describe_remaining(report: &Drain) -> String {
     let parts = [
         ("for its clients", report.queued),
         ("not done", report.undone),

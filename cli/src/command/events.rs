@@ -47,9 +47,11 @@ pub(crate) struct EventsArgs {
     count: Option<u64>,
 }
 
+/// Prints events as they arrive, until `--count` is reached.
 pub(crate) fn run(args: &EventsArgs) -> Result<Outcome> {
-    let mut following = Following::start(args.target.node(), &topics(&args.prefix), args.mesh)?;
-    stderr::print(&waiting(args));
+    let mut following =
+        Following::start(args.target.node(), &topic_prefixes(&args.prefix), args.mesh)?;
+    stderr::print(&waiting_message(args));
     let mut output = Output::stdout();
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {
@@ -63,7 +65,7 @@ pub(crate) fn run(args: &EventsArgs) -> Result<Outcome> {
         let line = if args.json {
             json_line(body)
         } else {
-            line(topic, body)
+            format_event(topic, body)
         };
         output.line(&line)?;
         output.flush()?;
@@ -74,7 +76,7 @@ pub(crate) fn run(args: &EventsArgs) -> Result<Outcome> {
 }
 
 /// A message to show that the command works, because an idle mesh has no events.
-fn waiting(args: &EventsArgs) -> String {
+fn waiting_message(args: &EventsArgs) -> String {
     let node = args.target.node();
     if args.mesh {
         format!("waiting for events of all members, found at {node}; Ctrl-C ends")
@@ -84,7 +86,7 @@ fn waiting(args: &EventsArgs) -> String {
 }
 
 /// The topic prefixes for these kinds of events. Users may also give the whole topic.
-fn topics(prefixes: &[String]) -> Vec<String> {
+fn topic_prefixes(prefixes: &[String]) -> Vec<String> {
     if prefixes.is_empty() {
         return vec![TOPIC.into()];
     }
@@ -108,12 +110,12 @@ fn json_line(body: &[u8]) -> String {
     line
 }
 
-fn line(topic: &[u8], body: &[u8]) -> String {
+fn format_event(topic: &[u8], body: &[u8]) -> String {
     let event = serde_json::from_slice::<Event>(body).context("no event");
     match event {
         Ok(event) => format!(
             "{}  {:<8}  {:<17}  {}",
-            date::utc(event.at_ms),
+            date::format_utc(event.at_ms),
             printable(&event.node),
             printable(&event.event),
             printable(&event.text)
@@ -129,10 +131,10 @@ mod tests {
 
     #[test]
     fn kinds_become_topics() {
-        assert_eq!(topics(&[]), ["$zmesh.event."]);
+        assert_eq!(topic_prefixes(&[]), ["$zmesh.event."]);
         let given = ["member.".to_string(), "$zmesh.event.link.down".to_string()];
         assert_eq!(
-            topics(&given),
+            topic_prefixes(&given),
             ["$zmesh.event.member.", "$zmesh.event.link.down"]
         );
     }
@@ -148,10 +150,10 @@ mod tests {
         };
         let body = serde_json::to_vec(&event).expect("JSON");
         assert_eq!(
-            line(b"$zmesh.event.member.dead", &body),
+            format_event(b"$zmesh.event.member.dead", &body),
             "2026-11-26 21:43:30.102  n1        member.dead        member \\u{1b}[2J\\n is dead"
         );
         assert_eq!(json_line(&body).lines().count(), 1);
-        assert_eq!(line(b"t", b"{\xff"), "t  {\\xff");
+        assert_eq!(format_event(b"t", b"{\xff"), "t  {\\xff");
     }
 }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use zmesh_node::report::current::{Explain, ExplainNode};
 
-use super::ask::{AskArgs, answer};
+use super::ask::{AskArgs, query_and_print};
 use crate::exit::Outcome;
 use crate::output::Align::*;
 use crate::output::{Table, age, counted, printable, thousands};
@@ -28,10 +28,16 @@ pub(crate) struct ExplainArgs {
 }
 
 pub(crate) fn run(args: &ExplainArgs) -> Result<Outcome> {
-    answer(&args.ask, "explain", &[("topic", &args.topic)], text)
+    query_and_print(
+        &args.ask,
+        "explain",
+        &[("topic", &args.topic)],
+        format_explanation,
+    )
 }
 
-fn text(report: &Explain) -> String {
+/// The topic's path and ownership, followed by the table of nodes.
+fn format_explanation(report: &Explain) -> String {
     let successors = if report.successors.is_empty() {
         "none".into()
     } else {
@@ -114,6 +120,7 @@ pub(super) fn other_receivers(report: &Explain) -> Vec<String> {
     groups.chain(followers).collect()
 }
 
+/// A row for each node, with its subscribers to the topic and its last drop.
 fn table(report: &Explain) -> Table {
     let mut table = Table::new(&[
         ("NODE", Left),
@@ -137,7 +144,7 @@ fn table(report: &Explain) -> Table {
                 None => thousands(node.subscribers.into()),
             },
             prefixes.collect::<Vec<_>>().join(" "),
-            clients(node),
+            format_clients(node),
             node.queue_policy.clone(),
             drop.unwrap_or_default(),
             note(report, node),
@@ -147,7 +154,7 @@ fn table(report: &Explain) -> Table {
 }
 
 /// The first addresses, and the number of the others.
-fn clients(node: &ExplainNode) -> String {
+fn format_clients(node: &ExplainNode) -> String {
     const SHOWN: usize = 3;
     let shown = &node.clients[..node.clients.len().min(SHOWN)];
     let more = u64::from(node.subscribers).saturating_sub(shown.len() as u64);
@@ -216,7 +223,7 @@ mod tests {
             nodes: vec![node("n1", 0), reader],
             ..Explain::default()
         };
-        let shown = text(&report);
+        let shown = format_explanation(&report);
         assert!(shown.contains("why         it comes first"), "{shown}");
         assert!(shown.contains("5 subscribers at 1 of 2 nodes"), "{shown}");
         assert!(shown.contains("10.0.0.1:1 and 4 more"), "{shown}");
@@ -242,7 +249,7 @@ mod tests {
             order: "publisher".into(),
             ..node("n1", 1)
         };
-        let shown = text(&Explain {
+        let shown = format_explanation(&Explain {
             owner: "n1".into(),
             nodes: vec![direct],
             ..Explain::default()
@@ -268,7 +275,7 @@ mod tests {
             nodes: vec![node("n1", 0), cut_off, silent],
             ..Explain::default()
         };
-        let shown = text(&report);
+        let shown = format_explanation(&report);
         assert!(shown.contains("thinks that n1 is the owner"), "{shown}");
         assert!(shown.contains("did not answer: no answer"), "{shown}");
         let detour = "link to n2 is down, n1 stands in";

@@ -30,6 +30,7 @@ pub(crate) struct ForgetArgs {
     name: String,
 }
 
+/// Makes the mesh forget a member. The outcome is negative unless all nodes confirm.
 pub(crate) fn run(args: &ForgetArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     let body = match http::post(node, "forget", &[("name", &args.name)])? {

@@ -55,6 +55,7 @@ struct AgedPage {
 /// The seconds since each topic's last message.
 type Ages = BTreeMap<String, Option<f64>>;
 
+/// Fetches all pages of the last values under a prefix, and prints them.
 pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     crate::text::hint_at_wildcard(&args.prefix);
     if access::is_client() {
@@ -148,11 +149,11 @@ fn print(args: &GetArgs, all: &Values, ages: &Ages) -> Result<()> {
         ));
         Ok(())
     } else {
-        output::print(&lines(&all.values, ages))
+        output::print(&format_values(&all.values, ages))
     }
 }
 
-fn lines(values: &[Value], ages: &Ages) -> String {
+fn format_values(values: &[Value], ages: &Ages) -> String {
     let mut lines = String::new();
     for value in values {
         let age = ages.get(&value.topic);

@@ -89,6 +89,8 @@ enum PlainClients {
     Loopback,
 }
 
+/// Creates a folder with the keys, settings and installer of a mesh or an edge, and prints the next
+/// steps.
 pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
     for (index, host) in args.hosts.iter().enumerate() {
         if is_url(host) {
@@ -116,11 +118,11 @@ pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
             let hub = read_public(args.hub_key.as_deref().unwrap_or("mesh/mesh.key"))
                 .context("an edge needs the public key of its hub: name it with --hub-key")?;
             edge::check(&args.route)?;
-            create(out, || edge::write_files(args, out, name, hub))?;
+            create_folder(out, || edge::write_files(args, out, name, hub))?;
             edge::next_steps(&args.route, out, name)
         }
         None => {
-            create(out, || write_files(args, out))?;
+            create_folder(out, || write_files(args, out))?;
             next_steps(args, out)
         }
     };
@@ -172,7 +174,7 @@ fn installer_refuses(folder: &str) -> Option<&'static str> {
 }
 
 /// Creates a new folder, and fills it.
-fn create(out: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
+fn create_folder(out: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
     let shown = out.display();
     match fs::create_dir(out) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
@@ -198,12 +200,12 @@ fn host_or_url(text: &str) -> Result<String, String> {
     if is_url(text) {
         Ok(text.into())
     } else {
-        host(text)
+        parse_host(text)
     }
 }
 
 /// Parses a host. The result is safe in file names, TOML, YAML and shell commands.
-fn host(text: &str) -> Result<String, String> {
+fn parse_host(text: &str) -> Result<String, String> {
     let ip = text.parse::<IpAddr>().ok();
     if ip.is_some_and(|it| it.is_unspecified()) {
         return Err("other hosts cannot reach it. For one machine, use `zmesh dev`".into());
@@ -219,7 +221,7 @@ fn host(text: &str) -> Result<String, String> {
     }
 }
 
-fn address(host: &str, port: u16) -> String {
+fn format_address(host: &str, port: u16) -> String {
     if is_url(host) {
         host.into()
     } else if host.contains(':') {
@@ -231,7 +233,7 @@ fn address(host: &str, port: u16) -> String {
 
 /// A list in TOML, which is also one in YAML.
 fn addresses<'a>(hosts: impl Iterator<Item = &'a String>, port: u16) -> Value {
-    Value::Array(hosts.map(|it| address(it, port).into()).collect())
+    Value::Array(hosts.map(|it| format_address(it, port).into()).collect())
 }
 
 /// Writes the script that installs a node with these key files.
@@ -262,14 +264,14 @@ fn write_files(args: &InitArgs, out: &Path) -> Result<()> {
     write_installer(out, &[SECRET])?;
     for host in &args.hosts {
         let path = out.join(format!("{host}.toml"));
-        write(&path, &settings(args, host), Visibility::Public)?;
+        write(&path, &settings_file(args, host), Visibility::Public)?;
     }
     Ok(())
 }
 
 /// The node keeps its default name and cluster, because the package may already have started it
 /// with these, and its data folder remembers them.
-fn settings(args: &InitArgs, host: &str) -> String {
+fn settings_file(args: &InitArgs, host: &str) -> String {
     let mut others: Vec<_> = args.hosts.iter().filter(|it| *it != host).collect();
     // The hosts with the data come first, because they are the least likely to be replaced.
     others.sort_by_key(|it| !args.stores_data(it));
@@ -333,7 +335,7 @@ outage = "6h"
 pub(crate) fn default_settings(hosts: &[&str]) -> Result<String> {
     let command = InitArgs::augment_args(clap::Command::new("init").no_binary_name(true));
     let args = InitArgs::from_arg_matches(&command.try_get_matches_from(hosts)?)?;
-    Ok(settings(&args, &args.hosts[0]))
+    Ok(settings_file(&args, &args.hosts[0]))
 }
 
 fn scrape_config(args: &InitArgs) -> String {
@@ -361,12 +363,13 @@ fn quoted(path: &Path) -> String {
     shlex::try_quote(&text).map_or_else(|_| text.to_string(), String::from)
 }
 
+/// The text that lists the new files, and says how to install, check and monitor the mesh.
 fn next_steps(args: &InitArgs, out: &Path) -> String {
     let out = quoted(out);
     let port = args.port;
     let count = args.hosts.len();
     let last_port = port + 2;
-    let first = address(&args.hosts[0], port);
+    let first = format_address(&args.hosts[0], port);
     let programs = match args.plain_clients {
         PlainClients::Refuse => format!(
             "Programs need {out}/mesh.key: one without it is refused, even on the host of a node.

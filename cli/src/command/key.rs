@@ -41,6 +41,7 @@ pub(crate) struct KeyArgs {
     token_key: Option<PathBuf>,
 }
 
+/// Writes a new key pair, or prints a password or token key that is derived from a secret.
 pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
     if let Some(path) = &args.http_password {
         output::print(&format!("{}\n", http_token(&read_secret(path)?)))?;

@@ -32,27 +32,27 @@ pub(crate) fn run(args: &ManArgs, program: Command) -> Result<Outcome> {
     fs::create_dir_all(folder).with_context(cannot_write)?;
     let actions = zmesh.get_subcommands().flat_map(Command::get_subcommands);
     for command in zmesh.get_subcommands().chain(actions).chain([&zmesh]) {
-        let (name, text) = page(command.clone())?;
+        let (name, text) = render_page(command.clone())?;
         fs::write(folder.join(name), text).with_context(cannot_write)?;
     }
     Ok(Outcome::Done)
 }
 
 /// The page of a command, with its file name.
-fn page(command: Command) -> Result<(String, Vec<u8>)> {
+fn render_page(command: Command) -> Result<(String, Vec<u8>)> {
     let notes = command.get_after_help().map(ToString::to_string);
     let man = Man::new(command.after_help(Resettable::Reset))
         .source(concat!("zmesh ", env!("CARGO_PKG_VERSION")));
     let mut text = Vec::new();
     man.render(&mut text)?;
     if let Some(notes) = notes {
-        section(&notes).to_writer(&mut text)?;
+        notes_section(&notes).to_writer(&mut text)?;
     }
     Ok((man.get_filename(), text))
 }
 
 /// The text after the options. clap_mangen would join the lines of examples, which are indented.
-fn section(notes: &str) -> Roff {
+fn notes_section(notes: &str) -> Roff {
     let mut section = Roff::new();
     section.control("SH", ["NOTES"]);
     for line in notes.lines() {

@@ -76,7 +76,7 @@ impl clap::Args for NodeArgs {
         command
             .after_help(EXAMPLES)
             .args([config, print_config, stop_with_stdin])
-            .args(SETTINGS.iter().map(flag))
+            .args(SETTINGS.iter().map(setting_flag))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -105,7 +105,7 @@ impl clap::FromArgMatches for NodeArgs {
                     // The commas of an endpoint or tunnel separate its keys.
                     Given::List(values.cloned().collect())
                 } else {
-                    Given::List(values.flat_map(|it| rules(it)).collect())
+                    Given::List(values.flat_map(|it| split_rules(it)).collect())
                 };
                 Some((setting.name, given))
             })
@@ -116,7 +116,7 @@ impl clap::FromArgMatches for NodeArgs {
 
 /// The rules in one value of a flag, which are separated by commas as in a variable. If the first
 /// part is not a rule, the value is one rule whose prefix or name contains the comma.
-fn rules(value: &str) -> Vec<String> {
+fn split_rules(value: &str) -> Vec<String> {
     let parts: Vec<&str> = value.split(',').collect();
     if parts[0].contains(['=', ':']) {
         parts.iter().map(|part| part.trim().into()).collect()
@@ -126,7 +126,7 @@ fn rules(value: &str) -> Vec<String> {
 }
 
 /// The flag of a setting, with its default.
-fn flag(setting: &Setting) -> Arg {
+fn setting_flag(setting: &Setting) -> Arg {
     let default = match (setting.show)(&Settings::defaults()) {
         Some(Shown::Text(text)) if !text.is_empty() => format!(" [default: {text}]"),
         Some(Shown::Number(number)) => format!(" [default: {number}]"),
@@ -161,6 +161,7 @@ impl NodeArgs {
     }
 }
 
+/// Runs a node in this process until it stops, or only prints its settings with `--print-config`.
 pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     // This comes first, because until then a SIGHUP would end the process.
     let hangups = signals::Hangups::listen()?;

@@ -70,6 +70,8 @@ pub(crate) struct PubArgs {
     timeout: Option<Duration>,
 }
 
+/// Publishes the payloads, or else the lines of stdin. The outcome is negative if a message is
+/// refused.
 pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
     if is_reserved(args.topic.as_bytes()) {
         bail!("{RESERVED_RULE}: choose another topic");
@@ -98,6 +100,7 @@ pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
     })
 }
 
+/// Publishes the payloads, or else the lines of stdin, and asks for an ack of each.
 fn publish_acked(args: &PubArgs, payloads: &[Vec<u8>]) -> Result<Outcome> {
     if let Some(id) = &args.id {
         ensure!((1..=255).contains(&id.len()), "an --id has 1 to 255 bytes");

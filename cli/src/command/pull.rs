@@ -78,6 +78,7 @@ struct Task<'a> {
     frames: Vec<Frame<'a>>,
 }
 
+/// Works on a queue: runs `--command` for each task, or else prints the tasks.
 pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
     if args.command.is_none() && is_stdout_a_pipe() {
         stderr::print(

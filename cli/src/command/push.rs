@@ -67,6 +67,7 @@ pub(crate) struct PushArgs {
     timeout: Option<Duration>,
 }
 
+/// Pushes tasks, with acks if a flag needs them. The outcome is negative if a task is refused.
 pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
     if args.queue.is_empty() || args.queue.len() > 255 {
         bail!("a queue has a name of 1 to 255 bytes");

@@ -33,8 +33,9 @@ pub(crate) struct ReloadArgs {
     pid: Option<u32>,
 }
 
+/// Makes a node on this machine reload its settings. The outcome is negative if it refuses them.
 pub(crate) fn run(args: &ReloadArgs) -> Result<Outcome> {
-    let node = choose(args)?;
+    let node = select_local_node(args)?;
     let address = node.address;
     let result = node.reload().with_context(|| {
         format!("the node at {address} does not answer: its log shows whether it has reloaded")
@@ -57,7 +58,7 @@ pub(crate) fn run(args: &ReloadArgs) -> Result<Outcome> {
     Ok(Outcome::Done)
 }
 
-fn choose(args: &ReloadArgs) -> Result<LocalNode> {
+fn select_local_node(args: &ReloadArgs) -> Result<LocalNode> {
     let wanted = args.node.as_ref().map(local_address).transpose()?;
     let mut nodes = LocalNode::all();
     nodes.retain(|other| {

@@ -62,6 +62,7 @@ struct Answered<'a> {
     error: Option<String>,
 }
 
+/// Registers as a worker of the service, and answers its requests.
 pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
     let (jobs, credit) = if args.echo {
         (Jobs::Printed, ECHO_CREDIT)
@@ -85,7 +86,8 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
 
 fn serve(args: &ReplyArgs, server: &Server, credit: usize) -> Result<()> {
     let next = || client::wait(server.receive()).map_err(client::refusal);
-    let work = |(request, reply)| answer(args, &request, reply).inspect_err(|_| server.stop());
+    let work =
+        |(request, reply)| answer_request(args, &request, reply).inspect_err(|_| server.stop());
     if args.echo {
         std::iter::from_fn(|| next().transpose()).try_for_each(|it| work(it?))
     } else {
@@ -93,7 +95,7 @@ fn serve(args: &ReplyArgs, server: &Server, credit: usize) -> Result<()> {
     }
 }
 
-fn answer(args: &ReplyArgs, request: &Frames, reply: Reply) -> Result<()> {
+fn answer_request(args: &ReplyArgs, request: &Frames, reply: Reply) -> Result<()> {
     let id = printable_bytes(reply.id());
     let request = request.to_vec();
     let (answer, status) = match &args.command {

@@ -76,6 +76,8 @@ enum Answer<'a> {
     },
 }
 
+/// Sends the body, or else each line of stdin, as a request. The outcome is negative if a request
+/// fails.
 pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
     let body = payload::frames(&args.body, args.file.as_deref())?;
     client::reach(&args.target, args.timeout)?;
@@ -88,11 +90,11 @@ pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
     if body.is_empty() {
         let mut lines = Lines::stdin();
         while let Some(line) = lines.next()? {
-            requester.ask(&[line])?;
+            requester.send_request(&[line])?;
         }
     } else {
         let body: Vec<&[u8]> = body.iter().map(Vec::as_slice).collect();
-        requester.ask(&body)?;
+        requester.send_request(&body)?;
     }
 
     Ok(if requester.failed {
@@ -111,7 +113,7 @@ struct Requester<'a> {
 }
 
 impl Requester<'_> {
-    fn ask(&mut self, body: &[&[u8]]) -> Result<()> {
+    fn send_request(&mut self, body: &[&[u8]]) -> Result<()> {
         if self.args.all {
             return self.ask_all(body);
         }
@@ -123,7 +125,7 @@ impl Requester<'_> {
             options = options.retry();
         }
         let call = self.client.call_with(&self.args.service, body, &options);
-        self.print(client::wait(call))
+        self.print_reply(client::wait(call))
     }
 
     /// Prints each reply, and then how many workers have replied.
@@ -134,7 +136,7 @@ impl Requester<'_> {
             if reply.is_ok() {
                 replied += 1;
             }
-            self.print(reply)?;
+            self.print_reply(reply)?;
         }
 
         let Some(asked) = replies.asked() else {
@@ -151,7 +153,8 @@ impl Requester<'_> {
         self.output.flush()
     }
 
-    fn print(&mut self, reply: zmesh_client::Result<Frames>) -> Result<()> {
+    /// Prints a reply, or the error that the mesh answered with. Other errors end the command.
+    fn print_reply(&mut self, reply: zmesh_client::Result<Frames>) -> Result<()> {
         self.failed |= reply.is_err();
         let line = match reply {
             Ok(frames) if self.args.json => {

@@ -92,6 +92,8 @@ pub(crate) struct SubArgs {
     timeout: Option<Duration>,
 }
 
+/// Prints messages until `--count` is reached. The outcome is negative if none arrives within
+/// `--timeout`.
 pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
     for prefix in &args.prefix {
         crate::text::hint_at_wildcard(prefix);
@@ -148,13 +150,14 @@ fn print(args: &SubArgs, output: &mut Output, frames: &[Vec<u8>]) -> Result<()> 
     }
 }
 
+/// Subscribes to the prefixes, and reports changes of the connection on stderr.
 fn subscribe(args: &SubArgs) -> Result<Subscription> {
     let timeout = args
         .timeout
         .map_or(NODE_TIMEOUT, |timeout| timeout.min(NODE_TIMEOUT));
     client::reach_or(&args.target, timeout, |it, time| it.reach(time).map(drop))?;
 
-    let report = client::reporter(&args.target);
+    let report = client::event_reporter(&args.target);
     let has_several = args.target.has_several();
     let open = AtomicUsize::new(0);
     let options = client::options(&args.target).on_event(move |event| {
@@ -268,7 +271,7 @@ impl Readiness {
         // The system topics that this program adds may be denied too, and are not reported.
         if self.wanted.remove(prefix) {
             self.wanted.extend(allowed.iter().cloned());
-            let refusal = refusal(prefix, allowed);
+            let refusal = denial_message(prefix, allowed);
             ensure!(!self.wanted.is_empty(), refusal);
             stderr::print(&format!("warning: {refusal}"));
             self.report_when_complete();
@@ -278,7 +281,7 @@ impl Readiness {
 }
 
 /// The message for a subscription that is denied, or allowed only for these prefixes.
-fn refusal(prefix: &[u8], allowed: &[Vec<u8>]) -> String {
+fn denial_message(prefix: &[u8], allowed: &[Vec<u8>]) -> String {
     let topics = match prefix {
         b"" => "all topics".into(),
         _ => printable_bytes(prefix),

@@ -31,13 +31,15 @@ pub(crate) struct TokenArgs {
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = flags::duration)]
     expires: Duration,
     /// Narrow a right of the rule to this prefix; repeatable
-    #[arg(long, value_name = "RIGHT=PREFIX", value_parser = narrowing)]
+    #[arg(long, value_name = "RIGHT=PREFIX", value_parser = parse_narrowing)]
     only: Vec<(Right, String)>,
     /// Secret key of the mesh
     #[arg(long, env = "ZMESH_KEY", hide_env_values = true, value_name = "FILE")]
     key: Option<String>,
 }
 
+/// Prints a token that is signed with a key derived from the mesh's secret key. It contacts no
+/// node.
 pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
     // `zmesh node` reads the same variable, which may list several keys.
     let first = args.key.as_deref().and_then(|it| it.split(',').next());
@@ -82,7 +84,7 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
     Ok(Outcome::Done)
 }
 
-fn narrowing(text: &str) -> Result<(Right, String), String> {
+fn parse_narrowing(text: &str) -> Result<(Right, String), String> {
     let parsed: Option<(Right, String)> = text.split_once('=').and_then(|(name, prefix)| {
         let right = Right::ALL.into_iter().find(|it| it.name() == name)?;
         Some((right, prefix.into()))

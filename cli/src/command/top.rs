@@ -60,6 +60,7 @@ pub(crate) struct TopArgs {
     json: bool,
 }
 
+/// Runs the interactive screen. With `--json`, `--once` or no terminal, it prints once instead.
 pub(crate) fn run(args: &TopArgs) -> Result<Outcome> {
     let node = args.target.node();
     if args.json {
@@ -69,7 +70,7 @@ pub(crate) fn run(args: &TopArgs) -> Result<Outcome> {
         thread::sleep(INTERVAL);
         let mut history = History::new(first);
         history.push(Sample::take(node, &Selection::everything())?);
-        output::print(&plain(&history))?;
+        output::print(&format_all_sections(&history))?;
     } else {
         screen::run(node)?;
     }
@@ -77,7 +78,7 @@ pub(crate) fn run(args: &TopArgs) -> Result<Outcome> {
 }
 
 /// All sections, one below the other.
-fn plain(history: &History) -> String {
+fn format_all_sections(history: &History) -> String {
     let mut parts = vec![output::printable(&sample::headline(history))];
     let findings: Vec<_> = history.findings().iter().map(sample::line).collect();
     parts.push(if findings.is_empty() {
@@ -88,8 +89,7 @@ fn plain(history: &History) -> String {
 
     for section in Section::ALL {
         let mut grid = Grid::of(section, history);
-        let (column, reverse) = section.first_order();
-        grid.sort(column, reverse);
+        grid.sort(section.first_order());
         let title = output::printable(&section.title(history));
         let table = if grid.rows.is_empty() {
             "none".into()

@@ -42,6 +42,7 @@ pub(crate) struct TraceArgs {
     request: Option<String>,
 }
 
+/// Sends a trace message and prints its hops, or prints the steps of a request with `--request`.
 pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
     if let Some(id) = &args.request {
         return request::run(args, id);
@@ -61,7 +62,7 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
     output::print(&if args.ask.json {
         body
     } else {
-        text(&report) + &unreached(args, topic).unwrap_or_default()
+        format_trace(&report) + &groups_and_followers_note(args, topic).unwrap_or_default()
     })?;
     Ok(if report.done {
         Outcome::Done
@@ -71,7 +72,7 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
 }
 
 /// A line on the groups and followers of a topic, if it has any.
-fn unreached(args: &TraceArgs, topic: &str) -> Option<String> {
+fn groups_and_followers_note(args: &TraceArgs, topic: &str) -> Option<String> {
     let node = args.ask.target.node();
     let Answer::Body(body) = http::get(node, "explain", &[("topic", topic)]).ok()? else {
         return None;
@@ -86,7 +87,8 @@ fn unreached(args: &TraceArgs, topic: &str) -> Option<String> {
     ))
 }
 
-fn text(report: &Trace) -> String {
+/// The hops as a table, with times relative to the moment when the message was taken.
+fn format_trace(report: &Trace) -> String {
     let mut table = Table::new(&[("AFTER", Right), ("NODE", Left), ("STEP", Left), ("", Left)]);
     let start = report
         .hops
@@ -109,7 +111,7 @@ fn text(report: &Trace) -> String {
         ),
         table.to_string(),
     ];
-    lines.extend(end(report));
+    lines.extend(closing_lines(report));
 
     let errors = report.errors.iter();
     lines.extend(
@@ -144,7 +146,7 @@ fn detail(hop: &Hop) -> String {
 }
 
 /// The result, and how to read the times.
-fn end(report: &Trace) -> Vec<String> {
+fn closing_lines(report: &Trace) -> Vec<String> {
     let origin = report
         .hops
         .iter()
@@ -158,7 +160,7 @@ fn end(report: &Trace) -> Vec<String> {
             thousands(micros)
         )],
         None => {
-            let (wait, missing) = missing(report);
+            let (wait, missing) = stalled_step(report);
             vec![
                 format!("NOT DONE in time: {wait}{}", printable(&missing)),
                 clocks.into(),
@@ -168,7 +170,7 @@ fn end(report: &Trace) -> Vec<String> {
 }
 
 /// The step at which the message stopped, according to the hops.
-fn missing(report: &Trace) -> (&'static str, String) {
+fn stalled_step(report: &Trace) -> (&'static str, String) {
     let hop = |what: &str| report.hops.iter().find(|hop| hop.what == what);
     let delivered = |name: &String| {
         report
@@ -227,7 +229,7 @@ mod tests {
             ],
             ..Trace::default()
         };
-        let shown = text(&report);
+        let shown = format_trace(&report);
         let lines: Vec<&str> = shown.lines().collect();
         assert_eq!(lines[2], "  -10 µs  n2    routed     to n3", "{shown}");
         assert_eq!(
@@ -243,13 +245,13 @@ mod tests {
             hops: vec![hop("n1", "taken", 1000, &["n2"])],
             ..Trace::default()
         };
-        assert!(text(&report).contains("not routed yet by n2"));
+        assert!(format_trace(&report).contains("not routed yet by n2"));
         report.hops[0].to.clear();
-        assert!(text(&report).contains("published  kept while its partition moves"));
-        assert!(text(&report).contains("NOT DONE in time: its partition is moving"));
+        assert!(format_trace(&report).contains("published  kept while its partition moves"));
+        assert!(format_trace(&report).contains("NOT DONE in time: its partition is moving"));
         report.hops[0].to.push("n2".into());
         report.hops.push(hop("n2", "served", 1010, &["n1", "n3"]));
         report.hops.push(hop("n1", "delivered", 1020, &[]));
-        assert!(text(&report).contains("not delivered yet at n3"));
+        assert!(format_trace(&report).contains("not delivered yet at n3"));
     }
 }

@@ -38,12 +38,12 @@ impl WrittenRules {
     /// Gives a node its rules, and all else that follows from its edition.
     pub(super) fn resolve(&self, node: &mut NodeConfig) -> Result<()> {
         let is_latest = node.edition == LATEST;
-        let services = resolve(&self.services, is_latest)?;
-        let mut work_queues = resolve(&self.work_queues, is_latest)?;
+        let services = resolve_rules(&self.services, is_latest)?;
+        let mut work_queues = resolve_rules(&self.work_queues, is_latest)?;
         if is_latest {
             work_queues.add_defaults()?;
         } else {
-            let all = incomplete(&self.services).chain(incomplete(&self.work_queues));
+            let all = incomplete_rules(&self.services).chain(incomplete_rules(&self.work_queues));
             node.rule_origins.incomplete = all.collect();
         }
 
@@ -89,7 +89,7 @@ impl Resolved<WorkQueueRule> {
     }
 }
 
-fn resolve<R: Named>(all: &[Written<R>], inherits: bool) -> Result<Resolved<R>> {
+fn resolve_rules<R: Named>(all: &[Written<R>], inherits: bool) -> Result<Resolved<R>> {
     let mut rules = Vec::new();
     let mut origins = BTreeMap::new();
     for written in all {
@@ -154,7 +154,7 @@ fn next_wider<'a, R: Named>(written: &Written<R>, all: &'a [Written<R>]) -> Opti
 }
 
 /// The rules that use defaults in edition 1, where the next wider rule has other values.
-fn incomplete<R: Named>(all: &[Written<R>]) -> impl Iterator<Item = IncompleteRule> {
+fn incomplete_rules<R: Named>(all: &[Written<R>]) -> impl Iterator<Item = IncompleteRule> {
     all.iter().filter_map(|written| {
         let rule = &written.rule;
         let wider = next_wider(written, all)?;

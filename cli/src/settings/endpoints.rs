@@ -85,6 +85,7 @@ impl EndpointSetting {
         }
     }
 
+    /// The keys that are set, with their values, as in the settings file.
     fn table(&self) -> Vec<(&'static str, Shown)> {
         let endpoint = &self.endpoint;
         let text = |text: Option<String>| text.map(Shown::Text);
@@ -142,7 +143,7 @@ pub(super) fn show(endpoints: &[EndpointSetting]) -> Shown {
 }
 
 /// Makes relative paths start at this folder. An invalid value stays, and is refused later.
-pub(super) fn within(given: Given, folder: &Path) -> Given {
+pub(super) fn resolve_paths(given: Given, folder: &Path) -> Given {
     let Ok(mut endpoints) = read(&given) else {
         return given;
     };

@@ -11,7 +11,7 @@ use super::catalogue::SETTINGS;
 use super::given::Given;
 use super::given::path::BACKSLASH;
 use super::named::Named;
-use super::{Origin, endpoints, find, named, nearest, rules, tables, topics, tunnels};
+use super::{Origin, endpoints, find, most_similar, named, rules, tables, topics, tunnels};
 use crate::text;
 
 /// Maximum size of the file.
@@ -37,7 +37,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
     let table = DeTable::parse(text).map_err(|error| {
         let line = error.span().map_or(1, |span| line_of(text, span.start));
         let message = error.message().trim().replace('\n', ", ");
-        let hint = hint(&message, text.lines().nth(line - 1).unwrap_or_default());
+        let hint = syntax_hint(&message, text.lines().nth(line - 1).unwrap_or_default());
         let hint = hint.map_or(String::new(), |it| format!(": {it}"));
         anyhow::anyhow!("{name}:{line}: {message}{hint}")
     })?;
@@ -75,7 +75,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
             Some(tables) if setting.name == tunnels::NAME => {
                 Given::Tunnels(tunnels::of_tables(&tables).map_err(located)?)
             }
-            _ => given(value.get_ref()),
+            _ => to_given(value.get_ref()),
         };
 
         let location = format!(
@@ -98,7 +98,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
 }
 
 /// The remedy for a syntax error in this line.
-fn hint(message: &str, line: &str) -> Option<&'static str> {
+fn syntax_hint(message: &str, line: &str) -> Option<&'static str> {
     if message.contains("duplicate key") {
         Some("it is set further up, too; keep one")
     } else if line.contains('\\') {
@@ -113,7 +113,7 @@ fn hint(message: &str, line: &str) -> Option<&'static str> {
 }
 
 fn unknown(key: &str) -> String {
-    let best = nearest(key, SETTINGS.iter().map(|setting| setting.name)).unwrap_or_default();
+    let best = most_similar(key, SETTINGS.iter().map(|setting| setting.name)).unwrap_or_default();
     let key: String = key.chars().take(80).flat_map(char::escape_debug).collect();
     format!("unknown key `{key}`; the nearest that exists is `{best}`")
 }
@@ -137,7 +137,9 @@ fn tables_of<'a>(value: &'a DeValue<'a>) -> Option<Vec<(usize, &'a DeTable<'a>)>
         .collect()
 }
 
-pub(super) fn given(value: &DeValue<'_>) -> Given {
+/// Converts a TOML value. A value that no setting accepts becomes a description for the error
+/// message.
+pub(super) fn to_given(value: &DeValue<'_>) -> Given {
     match value {
         DeValue::String(text) => Given::Text(text.to_string()),
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())

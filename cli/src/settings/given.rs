@@ -192,7 +192,7 @@ impl Given {
     }
 
     /// Texts that were repeated, in a list, or separated by commas; `None` for anything else.
-    pub(super) fn each(&self) -> Option<Vec<String>> {
+    pub(super) fn split_list(&self) -> Option<Vec<String>> {
         let all = match self {
             Self::Text(text) => std::slice::from_ref(text),
             Self::List(all) => all,
@@ -208,7 +208,7 @@ impl Given {
 
     /// Host names or IP addresses, without ports.
     pub(crate) fn hosts(&self) -> Result<Vec<String>, Refusal> {
-        let Some(each) = self.each().filter(|it| it.len() <= MAX_ITEMS) else {
+        let Some(each) = self.split_list().filter(|it| it.len() <= MAX_ITEMS) else {
             return Err(format!("must be a list of at most {MAX_ITEMS} host names"));
         };
         each.into_iter().map(|it| Self::Text(it).host()).collect()
@@ -216,19 +216,21 @@ impl Given {
 
     /// The same for origins. The node checks each.
     pub(crate) fn origins(&self) -> Result<Vec<String>, Refusal> {
-        let each = self.each().filter(|it| it.len() <= MAX_ITEMS);
+        let each = self.split_list().filter(|it| it.len() <= MAX_ITEMS);
         each.ok_or_else(|| format!("must be a list of at most {MAX_ITEMS} origins"))
     }
 
     /// The same for prefixes of names.
     pub(crate) fn prefixes(&self) -> Result<Vec<String>, Refusal> {
-        let each = self.each().filter(|it| it.len() <= MAX_ITEMS);
+        let each = self.split_list().filter(|it| it.len() <= MAX_ITEMS);
         each.ok_or_else(|| format!("must be a list of at most {MAX_ITEMS} prefixes"))
     }
 
     /// Files that were repeated, in a list, or separated by commas.
     pub(crate) fn files(&self) -> Result<Vec<PathBuf>, Refusal> {
-        let each = self.each().ok_or("must be a file, or a list of files")?;
+        let each = self
+            .split_list()
+            .ok_or("must be a file, or a list of files")?;
         each.into_iter().map(|it| Self::Text(it).path()).collect()
     }
 
@@ -263,7 +265,7 @@ impl Given {
 
     /// Addresses `host:port`, which may begin with `tcp://`.
     pub(crate) fn addresses(&self) -> Result<Vec<String>, Refusal> {
-        let Some(mut each) = self.each() else {
+        let Some(mut each) = self.split_list() else {
             return Err("must be a list of addresses such as [\"10.0.0.1:5556\"]".into());
         };
         if each.len() > MAX_ITEMS {
@@ -280,7 +282,7 @@ impl Given {
 
     /// Like [`Self::addresses`], but each may also be a URL `wss://host/path`.
     pub(crate) fn hub_addresses(&self) -> Result<Vec<String>, Refusal> {
-        let Some(each) = self.each().filter(|it| it.len() <= MAX_ITEMS) else {
+        let Some(each) = self.split_list().filter(|it| it.len() <= MAX_ITEMS) else {
             return self.addresses();
         };
         let check = |text: String| {
@@ -325,7 +327,7 @@ impl Given {
 
     /// Like [`Self::shown`], but hides the parts of a setting's URLs that can have a password.
     pub(crate) fn shown_for(&self, setting: &str) -> String {
-        let mut urls = match self.each() {
+        let mut urls = match self.split_list() {
             Some(urls) if matches!(setting, "uplink" | "uplink-proxy") => urls.join(","),
             _ => return self.shown(),
         };

@@ -86,6 +86,8 @@ pub fn settings() -> Result<Vec<NodeSetting>> {
     SETTINGS.iter().map(describe).collect()
 }
 
+/// The reference entry of a setting. Its valid values are taken from the error that a wrong value
+/// causes.
 fn describe(setting: &Setting) -> Result<NodeSetting> {
     let shown = (setting.show)(&Settings::defaults());
     let is_table = matches!(shown, Some(Shown::Tables(_)));
@@ -121,7 +123,7 @@ fn describe(setting: &Setting) -> Result<NodeSetting> {
             name: setting.name,
             default,
             meaning,
-            values: refusals.find_map(|it| values(&it, help)),
+            values: refusals.find_map(|it| valid_values(&it, help)),
         },
         value_name: setting.value_name,
         variable: setting.variable(),
@@ -129,7 +131,7 @@ fn describe(setting: &Setting) -> Result<NodeSetting> {
         is_reloaded: RELOADED.contains(&setting.name),
         is_list: setting.repeated,
         memory_divisor: memory_divisor(setting),
-        table: is_table.then(|| table(setting.name)).transpose()?,
+        table: is_table.then(|| describe_table(setting.name)).transpose()?,
     })
 }
 
@@ -145,7 +147,8 @@ fn memory_divisor(setting: &Setting) -> Option<u64> {
     (lowered < usual).then(|| LITTLE_MEMORY as u64 / lowered)
 }
 
-fn table(name: &str) -> Result<Table> {
+/// The reference entry of `[[name]]`. Fails if the described keys differ from the accepted ones.
+fn describe_table(name: &str) -> Result<Table> {
     let mut table = rules::table(name)
         .or_else(|| programs::table(name))
         .with_context(|| format!("describe [[{name}]] in cli/src/settings/reference"))?;
@@ -170,7 +173,7 @@ fn table(name: &str) -> Result<Table> {
         let wrong = [WRONG_NUMBER.to_string(), format!("'{WRONG_DURATION}'")];
         key.values = wrong.iter().find_map(|wrong| {
             let text = format!("[[{name}]]\n{others}\n{start} {wrong}");
-            values(&file::parse("", &text).err()?.to_string(), &key.meaning)
+            valid_values(&file::parse("", &text).err()?.to_string(), &key.meaning)
         });
     }
 
@@ -178,7 +181,7 @@ fn table(name: &str) -> Result<Table> {
 }
 
 /// The valid values that a refusal names, unless the meaning has them all.
-fn values(refusal: &str, meaning: &str) -> Option<String> {
+fn valid_values(refusal: &str, meaning: &str) -> Option<String> {
     let (_, valid) = refusal.split_once("must be ")?;
     if let Some(choices) = valid.strip_prefix("one of ") {
         let is_known = choices.split(", ").all(|it| meaning.contains(it));

@@ -264,7 +264,7 @@ impl Named for ClientRule {
             }
             _ => return None,
         };
-        Some(prefixes(given).map(|prefixes| *list = Some(prefixes)))
+        Some(parse_prefixes(given).map(|prefixes| *list = Some(prefixes)))
     }
 
     fn values(&self) -> Vec<Option<String>> {
@@ -302,7 +302,7 @@ fn scope(given: &Given) -> Result<String, Refusal> {
 }
 
 /// Parses prefixes from a list, or from one text with spaces between them.
-fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
+fn parse_prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
     let wrong = || "must be a list of prefixes without spaces, such as [\"ORDER.\"]".to_string();
     match given {
         Given::Text(text) => Ok(text.split_whitespace().map(String::from).collect()),

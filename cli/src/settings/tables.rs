@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use toml::de::DeTable;
 use zmesh_node::settings::{MAX_RULES, WorkQueueRule};
 
-use super::file::given;
+use super::file::to_given;
 use super::given::{Given, Refusal};
 use super::named::Named;
 use super::{find, rules};
@@ -44,7 +44,7 @@ impl Table {
             let key = key.get_ref().to_string();
             if !known.contains(&key.as_str()) {
                 let shown: String = key.escape_debug().take(80).collect();
-                let hint = misplaced(name, &key).unwrap_or_default();
+                let hint = misplaced_key_hint(name, &key).unwrap_or_default();
                 let known = known.join(", ");
                 let refusal = format!("unknown key `{shown}` of [[{name}]]; it has {known}{hint}");
                 return Err((location, refusal));
@@ -52,7 +52,7 @@ impl Table {
             keys.push(Key {
                 at: location,
                 name: key,
-                given: given(value.get_ref()),
+                given: to_given(value.get_ref()),
             });
         }
         Ok(Self { name, at, keys })
@@ -84,7 +84,7 @@ impl Table {
 }
 
 /// Where a key belongs that this table does not have.
-fn misplaced(table: &str, key: &str) -> Option<&'static str> {
+fn misplaced_key_hint(table: &str, key: &str) -> Option<&'static str> {
     let is_of_work_queue = key == "name" || WorkQueueRule::KEYS.contains(&key);
     if table == rules::NAME && is_of_work_queue {
         return Some(". [[queue]] is the buffer of a subscriber: for tasks, write [[work-queue]]");

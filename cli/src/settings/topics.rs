@@ -121,7 +121,7 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<TopicRul
             notifies_expiry: table.read("notify-expiry", Given::boolean)?,
             is_feed: table.read("feed", Given::boolean)?,
         };
-        let rule = values.rule(prefix);
+        let rule = values.into_rule(prefix);
         rules.push(rule.map_err(|refusal| (*at, refusal))?);
         check_rules(&rules, |it| &it.rule.prefix).map_err(|refusal| (*at, refusal))?;
     }
@@ -141,7 +141,7 @@ struct Values {
 
 impl Values {
     /// Combines them, and checks that they match.
-    fn rule(self, prefix: String) -> Result<StatedRule, Refusal> {
+    fn into_rule(self, prefix: String) -> Result<StatedRule, Refusal> {
         let keep = self.keep.unwrap_or_default();
         if self.order.is_none() && self.keep.is_none() {
             return Err("[[topic]] has no order and no keep".into());
@@ -226,7 +226,7 @@ fn read_one(text: &str) -> Result<StatedRule, Refusal> {
     let parsed =
         splits.find_map(|(prefix, rest)| Some((prefix, Values::parse(prefix, rest).ok()?)));
     if let Some((prefix, values)) = parsed {
-        return values.rule(read_prefix(prefix)?);
+        return values.into_rule(read_prefix(prefix)?);
     }
     let (prefix, rest) = text.split_once('=').ok_or(FORM)?;
     Err(Values::parse(prefix, rest).err().unwrap_or(FORM.into()))

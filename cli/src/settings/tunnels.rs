@@ -50,14 +50,14 @@ impl Keys {
                 .ok_or("a tunnel needs a name, the same at both ends")?,
         );
         end.mode = self.mode;
-        checked(end)
+        validate(end)
     }
 }
 
 /// Parses the tunnels of a flag, a variable or strings in the file. An empty text has none.
 pub(super) fn read(given: &Given) -> Result<Vec<Endpoint>, Refusal> {
     match given {
-        Given::Tunnels(all) => all.iter().cloned().map(checked).collect(),
+        Given::Tunnels(all) => all.iter().cloned().map(validate).collect(),
         Given::Text(text) => of_text(text),
         Given::List(all) => {
             let each: Result<Vec<_>, _> = all.iter().map(|text| of_text(text)).collect();
@@ -80,6 +80,7 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<Endpoint
     each.collect()
 }
 
+/// The tunnels as tables, with only the keys that are set.
 pub(super) fn show(tunnels: &[Endpoint]) -> Shown {
     let table = |endpoint: &Endpoint| {
         let values = [
@@ -96,7 +97,7 @@ pub(super) fn show(tunnels: &[Endpoint]) -> Shown {
 }
 
 /// Makes relative paths start at this folder. An invalid value stays, and is refused later.
-pub(super) fn within(given: Given, folder: &Path) -> Given {
+pub(super) fn resolve_paths(given: Given, folder: &Path) -> Given {
     let Ok(mut tunnels) = read(&given) else {
         return given;
     };
@@ -121,7 +122,7 @@ fn of_text(text: &str) -> Result<Vec<Endpoint>, Refusal> {
     all.into_iter().map(Keys::finish).collect()
 }
 
-fn checked(end: Endpoint) -> Result<Endpoint, Refusal> {
+fn validate(end: Endpoint) -> Result<Endpoint, Refusal> {
     // The folder of the file can make the path of a socket too long.
     let address = end.address.to_string().parse::<EndpointAddress>();
     match address.err().or_else(|| end.problem()) {

@@ -16,7 +16,8 @@ use super::{DATA_DIR, Origin, units};
 /// The prefix of the subscriptions with which clients name themselves.
 const NAMES: &str = "$zmesh.client.";
 
-pub(super) fn of(config: &NodeConfig) -> Vec<String> {
+/// Warnings about settings that are valid but probably unintended, such as a wildcard in a prefix.
+pub(super) fn collect(config: &NodeConfig) -> Vec<String> {
     let rules = &config.security.rules;
     let topics = config.topic_rules.iter().map(|it| ("topic", &it.prefix));
     let queues = config.queue_rules.iter().map(|it| ("queue", &it.prefix));
@@ -280,7 +281,7 @@ mod tests {
     fn a_group_with_the_name_of_its_queue_is_named() {
         let warnings = |group| {
             let text = format!("[[work-queue]]\ngroup = '{group}'");
-            of(&Settings::of_file(&text, "n").unwrap().node)
+            collect(&Settings::of_file(&text, "n").unwrap().node)
         };
         assert!(warnings("$group.live")[0].ends_with("write group = \"live\""));
         assert!(warnings("live").is_empty());
@@ -300,7 +301,7 @@ mod tests {
     }
 
     fn expect_warning(file: &str, expected: Option<&str>) {
-        let warnings = of(&Settings::of_file(file, "host").unwrap().node);
+        let warnings = collect(&Settings::of_file(file, "host").unwrap().node);
         assert_eq!(warnings.len(), expected.iter().len(), "{warnings:?}");
         assert!(
             expected.is_none_or(|it| warnings[0].contains(it)),

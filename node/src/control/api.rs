@@ -366,6 +366,7 @@ async fn owner(State(shared): SharedState, Query(query): Query<OwnerQuery>) -> R
     .into_response()
 }
 
+/// Lists this node's links, sorted by the name of the peer.
 async fn links(State(shared): SharedState) -> Answer {
     let reply = shared.data.ask(|driver| {
         let peers = driver.read(|core| {

@@ -22,6 +22,7 @@ pub(crate) async fn watch_drops(shared: Arc<Shared>) {
     }
 }
 
+/// The totals of this node's losses, by cause.
 pub(super) fn counters(core: &Core) -> Vec<Counter> {
     let counter = |cause, total| Counter {
         cause,

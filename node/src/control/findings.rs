@@ -68,6 +68,7 @@ pub(super) struct Sources {
 }
 
 impl Sources {
+    /// Reads the state on the data thread from which this node's findings are derived.
     pub(super) fn at(driver: &Driver, peers: &[PeerStats]) -> Self {
         let now = driver.now();
         let edges = driver.edges_report(usize::MAX);
@@ -78,7 +79,7 @@ impl Sources {
         let early_ends = driver.early_ends.borrow();
         driver.read(|core| Self {
             queues: core.queues().list(usize::MAX),
-            drops: drops(core.queues(), now),
+            drops: queue_drops(core.queues(), now),
             counters: super::drops::counters(core),
             waiting_pushes: waiting_pushes(core.queues(), now),
             waiting_requests: late_requests(core.services(), requests),
@@ -180,7 +181,7 @@ impl Sources {
             drain,
             refused_reload: reload.unwrap_or_else(PoisonError::into_inner).clone(),
             configured: shared.configured().clone(),
-            editions: editions(view),
+            editions: members_by_edition(view),
             has_peer_with_disk: self.has_peer_with_disk,
             emptied: self.emptied,
             replaced: self.replaced,
@@ -211,7 +212,7 @@ impl Sources {
 }
 
 /// The ready members, grouped by edition. A starting node may not have announced its edition yet.
-fn editions(view: &View) -> BTreeMap<u8, Vec<String>> {
+fn members_by_edition(view: &View) -> BTreeMap<u8, Vec<String>> {
     let members = view.membership.members.iter().map(|it| &it.member);
     let mut editions = BTreeMap::<u8, Vec<String>>::new();
     for member in members.filter(|it| it.is_live() && it.ready) {
@@ -224,7 +225,7 @@ fn editions(view: &View) -> BTreeMap<u8, Vec<String>> {
     editions
 }
 
-fn drops(queues: &Queues, now: Time) -> Vec<QueueDrops> {
+fn queue_drops(queues: &Queues, now: Time) -> Vec<QueueDrops> {
     let of = |why| {
         queues
             .drops(why, now)

@@ -39,7 +39,7 @@ struct Moved {
 
 /// Counts the moved partitions, and reports the new view as an event.
 pub(super) fn report_view_change(events: &Events, old: &View, new: &View, me: NodeId) {
-    let moved = moved(old, new, me);
+    let moved = count_moves(old, new, me);
     let metrics = events.metrics();
     metrics.add(&VIEW_CHANGES, &[], 1);
     for (direction, by_cause) in [("gained", &moved.gained), ("lost", &moved.lost)] {
@@ -76,7 +76,7 @@ pub(super) fn report_view_change(events: &Events, old: &View, new: &View, me: No
     events.emit(EventKind::OwnerMoved, node, &text, &fields);
 }
 
-fn moved(old: &View, new: &View, me: NodeId) -> Moved {
+fn count_moves(old: &View, new: &View, me: NodeId) -> Moved {
     let mut moved = Moved::default();
     let before = old.ring.table();
     let after = new.ring.table();
@@ -96,13 +96,15 @@ fn moved(old: &View, new: &View, me: NodeId) -> Moved {
         } else {
             continue;
         };
-        *by_cause.entry(cause(old, new, from, to)).or_default() += 1;
+        *by_cause
+            .entry(cause_of_move(old, new, from, to))
+            .or_default() += 1;
     }
 
     moved
 }
 
-fn cause(old: &View, new: &View, from: [u8; 16], to: [u8; 16]) -> Cause {
+fn cause_of_move(old: &View, new: &View, from: [u8; 16], to: [u8; 16]) -> Cause {
     if !new.ring.table().members().contains(&from) {
         return match new.member(from) {
             Some(member) if member.state == State::Dead => Cause::Death,

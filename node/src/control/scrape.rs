@@ -31,6 +31,7 @@ use crate::metrics::Metrics;
 /// Labels with names that clients have chosen. Only callers with the password see them.
 const CLIENT_NAME_LABELS: [&str; 3] = ["topic=\"", "service=\"", "queue=\""];
 
+/// Copies the node's current state to the metrics, and answers with them.
 pub(super) async fn metrics(
     State(shared): SharedState,
     unauthenticated: Option<Extension<Unauthenticated>>,

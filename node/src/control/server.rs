@@ -144,6 +144,8 @@ async fn open_all(
     }
 }
 
+/// Wraps an accepted socket so that its unread bytes are accounted for, and performs the TLS
+/// handshake if it needs one.
 async fn open(shared: &Shared, accepted: HttpConnection) -> io::Result<Opened> {
     let stream = Arc::new(TcpStream::from_std(accepted.stream)?);
     let peer = canonical(stream.peer_addr()?);
@@ -186,7 +188,7 @@ async fn serve_one(shared: Arc<Shared>, router: Router, io: Box<dyn Io>, client:
         client.slot_used_at().is_some()
     };
     let result = tokio::select! {
-        result = connection(io, router, &shared, Some(&client)) => result,
+        result = serve_connection(io, router, &shared, Some(&client)) => result,
         true = idle_timeout => return,
     };
     if let Err(error) = result {
@@ -208,7 +210,7 @@ async fn serve_probes(
             let Ok(stream) = TcpStream::from_std(stream) else {
                 return;
             };
-            let served = connection(Box::new(stream), router, &shared, None);
+            let served = serve_connection(Box::new(stream), router, &shared, None);
             if let Ok(Err(error)) = tokio::time::timeout(HEADER_TIMEOUT, served).await {
                 shared.metrics.connection_closed(CloseReason::BadHttp);
                 tracing::debug!(error, "HTTP connection closed");
@@ -241,7 +243,7 @@ async fn acquire_permit(
 }
 
 /// Serves the requests of a connection, or the one request of a health probe.
-async fn connection(
+async fn serve_connection(
     io: Box<dyn Io>,
     router: Router,
     shared: &Shared,

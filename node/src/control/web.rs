@@ -23,7 +23,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use zmesh_core::memory::Usage;
 use zmesh_core::text;
 
-pub(super) use self::events::{deny, subscribe};
+pub(super) use self::events::{record_denial, subscribe};
 pub(super) use self::follow::follow;
 pub(super) use self::posts::{cancel, publish, push, request};
 use self::tail::Tails;
@@ -158,7 +158,7 @@ pub(super) fn is_for_messages(request: &Request) -> bool {
 }
 
 /// The names and values in a query. A value can have any bytes, as `%ff` or as `\xff`.
-fn query(uri: &Uri) -> impl Iterator<Item = (&str, Vec<u8>)> {
+fn query_pairs(uri: &Uri) -> impl Iterator<Item = (&str, Vec<u8>)> {
     uri.query()
         .unwrap_or_default()
         .split('&')
@@ -175,7 +175,7 @@ fn query(uri: &Uri) -> impl Iterator<Item = (&str, Vec<u8>)> {
 
 /// All values of a parameter in the query.
 pub(super) fn parameters<'a>(uri: &'a Uri, name: &'a str) -> impl Iterator<Item = Vec<u8>> + 'a {
-    query(uri)
+    query_pairs(uri)
         .filter(move |(key, _)| *key == name)
         .map(|(_, value)| value)
 }
@@ -191,7 +191,7 @@ fn check_repeated_parameters(uri: &Uri, known: &[&str], lists: &[&str]) -> Resul
     let is_known = |name: &str| ["token", "_"].contains(&name) || known.contains(&name);
     let is_repeated = |name: &str| !lists.contains(&name) && parameters(uri, name).count() > 1;
     let is_invalid = |name: &&str| !is_known(name) || is_repeated(name);
-    if let Some(name) = query(uri).map(|(name, _)| name).find(is_invalid) {
+    if let Some(name) = query_pairs(uri).map(|(name, _)| name).find(is_invalid) {
         let text = format!("{name} is unknown or repeated: use {}", known.join(" and "));
         return Err(Failure::bad_request(text));
     }

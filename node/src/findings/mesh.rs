@@ -19,7 +19,7 @@ pub fn shown(mesh: &Mesh) -> Vec<Finding> {
 
 /// The union of the nodes' findings, and those that need several nodes. The worst come first.
 pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
-    let mut found = silent(mesh);
+    let mut found = silent_nodes(mesh);
     found.extend(not_ready(mesh));
     found.extend(views(mesh));
     found.extend(no_room(mesh));
@@ -45,7 +45,7 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
         });
     }
 
-    found.splice(..0, unattended(mesh, &found));
+    found.splice(..0, unattended_total(mesh, &found));
     remove_explained_pushes(&mut found);
     sort(&mut found);
     let mut seen = BTreeSet::new();
@@ -155,7 +155,7 @@ pub fn by_view(mesh: &Mesh) -> BTreeMap<&str, Vec<&str>> {
     views
 }
 
-fn silent(mesh: &Mesh) -> Vec<Finding> {
+fn silent_nodes(mesh: &Mesh) -> Vec<Finding> {
     let asker = &mesh.node;
     let mut found: Vec<_> = mesh
         .nodes
@@ -191,7 +191,7 @@ fn views(mesh: &Mesh) -> Option<Finding> {
 
 /// A finding with the total of unattended tasks, if so many queues lack workers that lists would
 /// leave some out.
-fn unattended(mesh: &Mesh, found: &[Finding]) -> Option<Finding> {
+fn unattended_total(mesh: &Mesh, found: &[Finding]) -> Option<Finding> {
     const MANY: usize = 5;
     let queues = found
         .iter()

@@ -3,6 +3,7 @@
 use crate::settings::NodeConfig;
 use crate::settings::units::show_size;
 
+/// Logs the budgets if there is a memory limit, and warns if their sum exceeds it.
 pub(super) fn log_memory(config: &NodeConfig) {
     let Some(memory) = config.memory_limit else {
         return;

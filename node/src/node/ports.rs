@@ -12,7 +12,7 @@ use crate::settings::{ConfigError, Endpoint, EndpointAddress, NodeConfig, PlainC
 
 /// Replaces `::` with `0.0.0.0` on a system without IPv6, so that it still stands for all
 /// addresses.
-pub(super) fn supported(bind: IpAddr) -> IpAddr {
+pub(super) fn supported_address(bind: IpAddr) -> IpAddr {
     let lacks_ipv6 = || Socket::new(Domain::IPV6, Type::STREAM, None).is_err();
     if bind == Ipv6Addr::UNSPECIFIED && lacks_ipv6() {
         Ipv4Addr::UNSPECIFIED.into()
@@ -57,6 +57,7 @@ pub(super) fn bind(
     listen(address).map_err(|error| bind_error(what, flag, address, error))
 }
 
+/// The error for an address that cannot be bound, with a remedy that names the flag to change.
 pub(super) fn bind_error(
     what: &str,
     flag: &str,

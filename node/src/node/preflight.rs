@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::ports::{bind_error, endpoint_error, supported};
+use super::ports::{bind_error, endpoint_error, supported_address};
 use super::{Node, StartError};
 use crate::disk::Folder;
 use crate::endpoints::{Wanted, wanted};
@@ -17,7 +17,7 @@ impl Node {
     /// already holds are not tried again, so that a fault of the host does not prevent the reload.
     pub fn check(config: &NodeConfig, running: Option<&NodeConfig>) -> Result<(), StartError> {
         config.check()?;
-        let bind = supported(config.bind);
+        let bind = supported_address(config.bind);
         let mut addresses = Vec::new();
         for (what, flag, port) in [
             ("clients", "--port", Some(config.port)),
@@ -78,7 +78,10 @@ fn check_endpoint(
         return Ok(None);
     };
 
-    match taken.iter().find(|(_, other)| collide(address, *other)) {
+    match taken
+        .iter()
+        .find(|(_, other)| addresses_collide(address, *other))
+    {
         Some((other, _)) => {
             let error = format!("{other} has this port, too; give each its own");
             Err(endpoint_error(endpoint, &error))
@@ -88,7 +91,7 @@ fn check_endpoint(
 }
 
 /// Whether the system would refuse to listen on both addresses.
-fn collide(one: SocketAddr, other: SocketAddr) -> bool {
+fn addresses_collide(one: SocketAddr, other: SocketAddr) -> bool {
     // Only on Linux does a wildcard address conflict with a specific one. Other systems prefer the
     // more specific address.
     let covers = |all: SocketAddr, address: SocketAddr| {

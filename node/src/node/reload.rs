@@ -84,7 +84,7 @@ impl ReloadHandle {
 }
 
 /// Applies reloaded settings for as long as the node runs.
-pub(crate) async fn follow(
+pub(crate) async fn apply_reloads(
     shared: Arc<Shared>,
     mut reloads: mpsc::Receiver<ReloadRequest>,
     endpoints: watch::Sender<Vec<Wanted>>,
@@ -124,6 +124,7 @@ pub(crate) async fn follow(
     }
 }
 
+/// Applies reloaded settings on the control and data threads, and emits the event about the reload.
 async fn apply_config(shared: &Shared, config: NodeConfig, changes: String) {
     shared.drain.set_timeout(config.drain_timeout);
     shared.config_hash.store(config.digest(), Ordering::Relaxed);

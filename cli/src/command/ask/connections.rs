@@ -3,24 +3,29 @@
 use anyhow::Result;
 use zmesh_node::report::current::{Connection, Connections, Endpoint};
 
-use super::{AskArgs, answer};
+use super::{AskArgs, query_and_print};
 use crate::exit::Outcome;
 use crate::output::Align::*;
 use crate::output::{Table, age, bytes, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
-    answer(args, "connections", &[], table)
+    query_and_print(args, "connections", &[], table)
 }
 
 fn table(report: &Connections) -> String {
     if report.endpoints.is_empty() {
-        clients(report)
+        clients_table(report)
     } else {
-        format!("{}\n\n{}", clients(report), endpoints(&report.endpoints))
+        format!(
+            "{}\n\n{}",
+            clients_table(report),
+            endpoints_table(&report.endpoints)
+        )
     }
 }
 
-fn clients(report: &Connections) -> String {
+/// A row for each connection, or a sentence if there is none.
+fn clients_table(report: &Connections) -> String {
     if report.connections.is_empty() {
         return "no clients are connected".into();
     }
@@ -57,7 +62,8 @@ fn clients(report: &Connections) -> String {
     table.to_string()
 }
 
-fn endpoints(endpoints: &[Endpoint]) -> Table {
+/// A row for each endpoint, with its state and its last error.
+fn endpoints_table(endpoints: &[Endpoint]) -> Table {
     let mut table = Table::new(&[
         ("ENDPOINT", Left),
         ("SOCKET", Left),

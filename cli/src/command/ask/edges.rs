@@ -4,7 +4,7 @@ use anyhow::Result;
 use zmesh_node::findings::words::{uplink_state, waited};
 use zmesh_node::report::Edges;
 
-use super::{AskArgs, answer};
+use super::{AskArgs, query_and_print};
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::output::Align::*;
@@ -39,9 +39,10 @@ pub(crate) fn run(args: &EdgesArgs) -> Result<Outcome> {
         stderr::print(&format!("{node}: {}", printable(&reason)));
         return Ok(Outcome::Negative);
     }
-    answer(&args.ask, "edges", &[], table)
+    query_and_print(&args.ask, "edges", &[], table)
 }
 
+/// A row for each edge of a hub. At an edge, it describes the uplink instead.
 fn table(report: &Edges) -> String {
     if let Some(uplink) = &report.uplink {
         let state = format!("this is the edge {}: {}", uplink.name, uplink_state(uplink));

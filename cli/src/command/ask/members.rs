@@ -4,15 +4,16 @@ use anyhow::Result;
 use zmesh_node::findings::standby;
 use zmesh_node::report::current::Members;
 
-use super::{AskArgs, answer};
+use super::{AskArgs, query_and_print};
 use crate::exit::Outcome;
 use crate::output::Align::*;
 use crate::output::{Table, age, counted, printable, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
-    answer(args, "members", &[], table)
+    query_and_print(args, "members", &[], table)
 }
 
+/// A row for each member, followed by the node's view and the reasons why members are on standby.
 fn table(report: &Members) -> String {
     let mut table = Table::new(&[
         ("NAME", Left),

@@ -3,15 +3,15 @@
 use anyhow::Result;
 use zmesh_node::report::current::Owner;
 
-use super::{OwnerArgs, answer};
+use super::{OwnerArgs, query_and_print};
 use crate::exit::Outcome;
 use crate::output::printable;
 
 pub(crate) fn run(args: &OwnerArgs) -> Result<Outcome> {
-    answer(&args.ask, "owner", &[("topic", &args.topic)], lines)
+    query_and_print(&args.ask, "owner", &[("topic", &args.topic)], format_owner)
 }
 
-fn lines(report: &Owner) -> String {
+fn format_owner(report: &Owner) -> String {
     let successors = if report.successors.is_empty() {
         "none".into()
     } else {
@@ -37,7 +37,7 @@ mod tests {
             successors: vec!["b".into(), "c".into()],
         };
         assert_eq!(
-            lines(&report),
+            format_owner(&report),
             "topic       T\npartition   7\nowner       a\nsuccessors  b, c"
         );
     }

@@ -43,7 +43,7 @@ STATE      paused, in an outage because all tasks fail, or with uncommitted task
 A queue named `$group.NAME PREFIX` contains the messages of a group.";
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
-    list(args, "queues", &[], table)
+    print_list(args, "queues", &[], table)
 }
 
 /// The members that have not contributed to a list.
@@ -54,7 +54,7 @@ struct Silent {
 }
 
 /// Prints a list, and then fails if it may be incomplete.
-fn list<T: DeserializeOwned>(
+fn print_list<T: DeserializeOwned>(
     args: &AskArgs,
     path: &str,
     query: &[(&str, &str)],
@@ -97,7 +97,7 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
     match action {
         // A queue can be called `list` or `ls`. A script that asks for it must not get all queues.
         None if matches!(name, "list" | "ls") && !ask.json && !is_listed(ask, name)? => run(ask),
-        None => show(ask, name),
+        None => show_queue(ask, name),
         Some(Action::Settings(_)) => show_settings(ask, name),
         Some(Action::Purge(_)) => change::remove(args, name, Removal::WaitingTasks),
         Some(Action::Delete(_)) => change::remove(args, name, Removal::Queue),
@@ -122,19 +122,19 @@ fn act_on_queue(args: &QueueArgs, name: &str, action: &Action) -> Result<Outcome
     let reason = action.reason();
     let query = bulk::query(name, reason);
     match action {
-        Action::Tasks(_) => list(ask, "tasks", &query, waiting_table),
+        Action::Tasks(_) => print_list(ask, "tasks", &query, waiting_table),
         Action::InFlight(_) | Action::Running(_) => {
-            list(ask, "running-tasks", &query, running_table)
+            print_list(ask, "running-tasks", &query, running_table)
         }
         Action::Dead { .. } => {
             if reason.is_some() && bulk::count_dead(ask, name, reason)? == 0 {
                 stderr::print("found no reason with this text. The search is case-sensitive");
             }
-            list(ask, "dead-tasks", &query, dead_table)
+            print_list(ask, "dead-tasks", &query, dead_table)
         }
         Action::Save(_) => save::all(args, name),
-        Action::Pause(_) => change::switch(args, name, "pause"),
-        Action::Resume(_) => change::switch(args, name, "resume"),
+        Action::Pause(_) => change::pause_or_resume(args, name, "pause"),
+        Action::Resume(_) => change::pause_or_resume(args, name, "resume"),
         Action::Retry { failed, .. } => bulk::retry(ask, name, reason, *failed),
         Action::Discard { .. } => bulk::discard(args, name, reason),
         Action::Settings(_) | Action::Cancel(_) | Action::Purge(_) | Action::Delete(_) => {
@@ -144,14 +144,14 @@ fn act_on_queue(args: &QueueArgs, name: &str, action: &Action) -> Result<Outcome
 }
 
 fn show_settings(args: &AskArgs, name: &str) -> Result<Outcome> {
-    let (report, _) = all(args)?;
+    let (report, _) = fetch_queues(args)?;
     if !report.queues.iter().any(|it| it.name == name) {
         hint_at_group(&report, name);
     }
     settings::print(args, Subject::Queue(name))
 }
 
-fn all(args: &AskArgs) -> Result<(Queues, Missing)> {
+fn fetch_queues(args: &AskArgs) -> Result<(Queues, Missing)> {
     let node = args.target.node();
     let body = match http::get(node, "queues", &[])? {
         Answer::Body(body) => body,
@@ -177,13 +177,13 @@ fn hint_at_group(report: &Queues, name: &str) {
 }
 
 fn is_listed(args: &AskArgs, name: &str) -> Result<bool> {
-    let (report, _) = all(args)?;
+    let (report, _) = fetch_queues(args)?;
     Ok(report.queues.iter().any(|it| it.name == name))
 }
 
 /// The state of a queue. If it does not exist, the reason is printed.
-fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
-    let (mut report, absent) = all(args)?;
+fn find_queue(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
+    let (mut report, absent) = fetch_queues(args)?;
     if !report.queues.iter().any(|it| it.name == name) {
         hint_at_group(&report, name);
         let name = printable(name);
@@ -215,17 +215,17 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
 }
 
 fn exists(args: &AskArgs, name: &str) -> Result<bool> {
-    Ok(find(args, name)?.is_some())
+    Ok(find_queue(args, name)?.is_some())
 }
 
-fn show(args: &AskArgs, name: &str) -> Result<Outcome> {
-    let Some((report, absent)) = find(args, name)? else {
+fn show_queue(args: &AskArgs, name: &str) -> Result<Outcome> {
+    let Some((report, absent)) = find_queue(args, name)? else {
         return Ok(Outcome::Negative);
     };
 
     // A node of 0.2.2 does not show its settings.
     let owner = &report.queues[0].owner;
-    let applied = settings::at(args.target.node(), owner, Subject::Queue(name)).ok();
+    let applied = settings::fetch_from_owner(args.target.node(), owner, Subject::Queue(name)).ok();
     output::print(&match (args.json, applied) {
         (true, None) => serde_json::to_string(&report)?,
         (true, Some(applied)) => {
@@ -239,6 +239,7 @@ fn show(args: &AskArgs, name: &str) -> Result<Outcome> {
     Ok(absent.report())
 }
 
+/// The counters and the workers of each queue, one per line.
 fn describe(queues: &[Queue]) -> String {
     let mut lines = Vec::new();
     for queue in queues {
@@ -269,7 +270,7 @@ fn describe(queues: &[Queue]) -> String {
             table.row([what.into(), value]);
         }
 
-        if let Some(state) = state(queue) {
+        if let Some(state) = unusual_state(queue) {
             table.row(["state".into(), state]);
         }
         lines.push(table.to_string().trim_start().to_string());
@@ -285,7 +286,7 @@ fn describe(queues: &[Queue]) -> String {
 }
 
 /// Why the queue does not deliver as usual.
-fn state(queue: &Queue) -> Option<String> {
+fn unusual_state(queue: &Queue) -> Option<String> {
     if queue.paused {
         Some("paused".into())
     } else if let Some(seconds) = queue.outage_for_seconds {
@@ -323,6 +324,7 @@ fn table(report: &Queues) -> String {
     text
 }
 
+/// A row for each queue. The columns for disks and states appear only if a queue has some.
 fn rows(queues: &[Queue]) -> String {
     let has_disks = queues.iter().any(|it| it.disks > 0);
     let mut columns = vec![
@@ -340,7 +342,7 @@ fn rows(queues: &[Queue]) -> String {
         columns.push(("DISKS", Left));
     }
 
-    let has_states = queues.iter().any(|it| state(it).is_some());
+    let has_states = queues.iter().any(|it| unusual_state(it).is_some());
     if has_states {
         columns.push(("STATE", Left));
     }
@@ -377,7 +379,7 @@ fn rows(queues: &[Queue]) -> String {
             cells.push(disks(queue));
         }
         if has_states {
-            cells.push(state(queue).unwrap_or("-".into()));
+            cells.push(unusual_state(queue).unwrap_or("-".into()));
         }
         table.row(cells);
     }
@@ -386,7 +388,7 @@ fn rows(queues: &[Queue]) -> String {
 }
 
 /// A line about nodes that did not answer, if there are any.
-fn missing(silent: &[String], what: &str) -> String {
+fn silent_nodes_note(silent: &[String], what: &str) -> String {
     match silent {
         [] => String::new(),
         _ => format!(

@@ -3,13 +3,13 @@
 use anyhow::Result;
 use zmesh_node::report::current::Ring;
 
-use super::{AskArgs, answer};
+use super::{AskArgs, query_and_print};
 use crate::exit::Outcome;
 use crate::output::Align::*;
 use crate::output::{Table, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
-    answer(args, "ring", &[], table)
+    query_and_print(args, "ring", &[], table)
 }
 
 fn table(report: &Ring) -> String {

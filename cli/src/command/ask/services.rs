@@ -6,7 +6,7 @@ use anyhow::Result;
 use zmesh_node::report::current::{Service, Services};
 
 use super::settings::{self, Subject};
-use super::{AskArgs, answer};
+use super::{AskArgs, query_and_print};
 use crate::exit::Outcome;
 use crate::output::Align::*;
 use crate::output::{Table, thousands};
@@ -32,7 +32,7 @@ pub(crate) struct ServicesArgs {
 pub(crate) fn run(args: &ServicesArgs) -> Result<Outcome> {
     match &args.service {
         Some(name) => settings::print(&args.ask, Subject::Service(name)),
-        None => answer(&args.ask, "services", &[], table),
+        None => query_and_print(&args.ask, "services", &[], table),
     }
 }
 
@@ -49,6 +49,7 @@ fn table(report: &Services) -> String {
     text
 }
 
+/// A row for each service, with the totals of its workers.
 fn rows(services: &[Service]) -> String {
     let mut table = Table::new(&[
         ("SERVICE", Left),
@@ -75,14 +76,14 @@ fn rows(services: &[Service]) -> String {
             sum(|it| it.credit),
             sum(|it| it.outstanding),
             thousands(service.waiting),
-            failed(service),
+            format_failures(service),
         ]);
     }
     table.to_string()
 }
 
 /// Failed requests, by error code.
-fn failed(service: &Service) -> String {
+fn format_failures(service: &Service) -> String {
     service
         .failed_total
         .iter()

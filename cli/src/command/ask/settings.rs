@@ -17,11 +17,12 @@ pub(super) enum Subject<'a> {
     Service(&'a str),
 }
 
+/// Prints the settings that the owner of a queue or service applies to it.
 pub(super) fn print(args: &AskArgs, subject: Subject<'_>) -> Result<Outcome> {
     let node = args.target.node();
     let (Subject::Queue(name) | Subject::Service(name)) = subject;
     let Owner { owner, .. } = get(node, "owner", &[("topic", name)])?;
-    let settings = at(node, &owner, subject).with_context(|| {
+    let settings = fetch_from_owner(node, &owner, subject).with_context(|| {
         let owner = printable(&owner);
         format!("the owner {owner} does not show its settings: it must be 0.2.3 or later")
     })?;
@@ -34,7 +35,11 @@ pub(super) fn print(args: &AskArgs, subject: Subject<'_>) -> Result<Outcome> {
 }
 
 /// Asks the `owner`, because its rules apply if the nodes have different ones.
-pub(super) fn at(node: &Address, owner: &str, subject: Subject<'_>) -> Result<EffectiveSettings> {
+pub(super) fn fetch_from_owner(
+    node: &Address,
+    owner: &str,
+    subject: Subject<'_>,
+) -> Result<EffectiveSettings> {
     let (name, is_service) = match subject {
         Subject::Queue(name) => (name, "false"),
         Subject::Service(name) => (name, "true"),

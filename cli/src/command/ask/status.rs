@@ -6,19 +6,19 @@ use anyhow::Result;
 use zmesh_node::findings::words::uplink_state;
 use zmesh_node::report::current::{Edges, Node};
 
-use super::{AskArgs, answer};
+use super::{AskArgs, query_and_print};
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::output::{age, bytes, counted, printable, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
-    answer(args, "node", &[], |node| {
-        lines(node) + &uplink(args).unwrap_or_default()
+    query_and_print(args, "node", &[], |node| {
+        format_status(node) + &uplink_line(args).unwrap_or_default()
     })
 }
 
 /// The line about the uplink of an edge. Older nodes do not know this request.
-fn uplink(args: &AskArgs) -> Option<String> {
+fn uplink_line(args: &AskArgs) -> Option<String> {
     let Ok(Answer::Body(body)) = http::get(args.target.node(), "edges", &[]) else {
         return None;
     };
@@ -30,7 +30,8 @@ fn uplink(args: &AskArgs) -> Option<String> {
     ))
 }
 
-fn lines(report: &Node) -> String {
+/// The node's status, with a label and a value in each line.
+fn format_status(report: &Node) -> String {
     let published = volume(report.taken_messages, report.taken_bytes);
     let delivered = volume(report.delivered_messages, report.delivered_bytes);
     let rows = [
@@ -43,7 +44,7 @@ fn lines(report: &Node) -> String {
             format!("{}, up {}", report.state, age(report.uptime_seconds)),
         ),
         ("version", report.version.clone()),
-        ("encryption", encryption(report)),
+        ("encryption", describe_encryption(report)),
         ("client", report.client.clone()),
         ("gossip", report.gossip.clone()),
         ("link", report.link.clone()),
@@ -56,7 +57,7 @@ fn lines(report: &Node) -> String {
             ),
         ),
         ("owns", counted(report.partitions.into(), "partition")),
-        ("clients", connected(report)),
+        ("clients", describe_clients(report)),
         ("published", published),
         ("forwarded", counted(report.forwarded_messages, "message")),
         ("delivered", delivered),
@@ -71,7 +72,7 @@ fn lines(report: &Node) -> String {
         .join("\n")
 }
 
-fn encryption(report: &Node) -> String {
+fn describe_encryption(report: &Node) -> String {
     let meaning = match report.encryption.as_str() {
         "off" => ": everyone who can reach the node can connect",
         "optional" => ": some connections without a key are accepted",
@@ -81,7 +82,7 @@ fn encryption(report: &Node) -> String {
     format!("{}{meaning}", report.encryption)
 }
 
-fn connected(report: &Node) -> String {
+fn describe_clients(report: &Node) -> String {
     let connections = thousands(report.connections.into());
     let prefixes = report.subscriptions.into();
     let prefixes = match prefixes {
@@ -128,7 +129,7 @@ mod tests {
             dropped_messages: counts.into(),
             ..Node::default()
         };
-        let shown = lines(&report);
+        let shown = format_status(&report);
         assert!(
             shown.contains("dropped     1,234 (queue_full 1,200, unreachable 34)"),
             "{shown}"

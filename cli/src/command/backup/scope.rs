@@ -16,7 +16,7 @@ pub(super) fn restrict(rows: &mut Rows, wanted: &[String]) -> Result<()> {
         ensure!(
             rows.queues().any(|(queue, _)| selects(name, queue)),
             "the backup has no tasks of {name:?}. Its queues are: {}",
-            list(rows.queues().map(|(queue, _)| queue))
+            format_names(rows.queues().map(|(queue, _)| queue))
         );
     }
     if !wanted.is_empty() {
@@ -26,23 +26,23 @@ pub(super) fn restrict(rows: &mut Rows, wanted: &[String]) -> Result<()> {
 }
 
 /// The warning before `--again` for a whole backup with several queues.
-pub(super) fn repeats(rows: &Rows) -> Option<String> {
+pub(super) fn repeat_warning(rows: &Rows) -> Option<String> {
     (rows.queues().count() > 1).then(|| {
         format!(
             "warning: --again repeats the finished tasks of all queues ({}). To restore one, add \
              --queue QUEUE",
-            list(rows.queues().map(|(queue, _)| queue))
+            format_names(rows.queues().map(|(queue, _)| queue))
         )
     })
 }
 
 /// Names the queues that a restore may pause.
-pub(super) fn pauses(rows: &Rows) -> Option<String> {
+pub(super) fn pause_note(rows: &Rows) -> Option<String> {
     let paused = || rows.queues().filter(|(_, is_paused)| *is_paused);
     (paused().count() > 0).then(|| {
         format!(
             "paused in this backup: {}. `zmesh queue resume QUEUE` ends a pause",
-            list(paused().map(|(queue, _)| queue))
+            format_names(paused().map(|(queue, _)| queue))
         )
     })
 }
@@ -55,7 +55,7 @@ fn selects(wanted: &str, queue: &[u8]) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || (is_group && rest.starts_with(b" ")))
 }
 
-fn list<'a>(mut queues: impl Iterator<Item = &'a [u8]>) -> String {
+fn format_names<'a>(mut queues: impl Iterator<Item = &'a [u8]>) -> String {
     let first = queues.by_ref().take(SHOWN);
     let names = first
         .map(|it| format!("'{}'", printable_bytes(it)))

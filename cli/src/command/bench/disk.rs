@@ -168,13 +168,15 @@ fn sync_time(folder: &Path) -> Result<Duration> {
     Ok(times[times.len() / 2])
 }
 
+/// Starts a mesh without disks, one with disks and, if it is installed, JetStream. Measures single
+/// pushes and then the rate of acks on each.
 fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
     let mut started = Started::default();
     let mut all = vec![
         Series::new("memory", started.three_nodes(None)?),
         Series::new("disk", started.three_nodes(Some(folder))?),
     ];
-    let jetstream = started.jetstream(folder, None)?;
+    let jetstream = started.start_jetstream(folder, None)?;
     all.extend(jetstream.map(|it| Series::new(JETSTREAM, it)));
 
     let synced = started.synced_jetstream(folder)?;
@@ -183,7 +185,8 @@ fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
     for run in 1..=plan.runs {
         stderr::print(&format!("one at a time {run}/{}", plan.runs));
         for series in &mut all {
-            let times = series.with_queue(plan, format!("single{run}"), single::times)?;
+            let times =
+                series.with_queue(plan, format!("single{run}"), single::measure_ack_times)?;
             series.single.add_run(times);
         }
     }

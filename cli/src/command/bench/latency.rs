@@ -183,7 +183,7 @@ impl Pace {
         number: usize,
         socket: &mut Subscriber,
     ) -> Result<(Histogram<u64>, u64)> {
-        let result = self.listen(plan, number, socket);
+        let result = self.record_latencies(plan, number, socket);
         if result.is_err() {
             self.broken.store(true, Relaxed);
         }
@@ -191,7 +191,9 @@ impl Pace {
         result
     }
 
-    fn listen(
+    /// Receives one subscriber's messages until all have arrived or the path falls silent. Returns
+    /// the latencies after the warm-up, in nanoseconds, and the number of messages.
+    fn record_latencies(
         &self,
         plan: &Plan,
         number: usize,

@@ -16,7 +16,7 @@ pub(super) const MAX_CONTEXTS: usize = 64;
 pub(super) fn check(plans: &[Plan]) -> Result<()> {
     crate::descriptors::raise_limit();
     #[cfg(unix)]
-    check_files(plans.iter().map(files).max().unwrap_or(0))?;
+    check_files(plans.iter().map(files_needed).max().unwrap_or(0))?;
     check_threads(plans.iter().map(threads).max().unwrap_or(0))
 }
 
@@ -31,7 +31,7 @@ fn threads(plan: &Plan) -> usize {
 
 /// The open files of a run, without those that are open before it.
 #[cfg(unix)]
-fn files(plan: &Plan) -> usize {
+fn files_needed(plan: &Plan) -> usize {
     use super::plan::Path;
     /// The bundled libzmq uses a pair of sockets for each mailbox.
     const MAILBOX: usize = 2;

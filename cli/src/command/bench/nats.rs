@@ -104,6 +104,7 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
+    /// Subscribes to the topic and to all subjects below it.
     pub(super) fn connect(server: SocketAddr, topic: &str) -> Result<Self> {
         let mut stream = connect(server)?;
         stream.write_all(format!("SUB {topic} 1\r\nSUB {topic}.> 2\r\n").as_bytes())?;

@@ -98,7 +98,7 @@ fn run_once(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
     let queue = format!("bench.{}", super::unique());
     let (from, to) = plan.path.nodes().context("tasks go through a mesh")?;
     if matches!(plan.path, Path::Rust { .. }) {
-        return encrypted(plan, [from, to[0]], &queue, is_acked);
+        return run_encrypted(plan, [from, to[0]], &queue, is_acked);
     }
 
     let context = zmq::Context::new();
@@ -163,7 +163,7 @@ fn run_once(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
 }
 
 /// Like [`run_once`], with `zmesh-client`.
-fn encrypted(
+fn run_encrypted(
     plan: &Plan,
     ends: [SocketAddr; 2],
     queue: &str,

@@ -219,6 +219,7 @@ impl Report {
         table.to_string()
     }
 
+    /// A row for each measured path, with the median of each percentile over the runs.
     fn latency_table(&self) -> String {
         let mut table = Table::new(&[
             ("LATENCY µs", Left),

@@ -68,7 +68,7 @@ impl Requester for (&zmq::Socket, &Route) {
 
     fn receive(&mut self, timeout: Duration) -> Result<u64> {
         let (socket, _) = *self;
-        receive(socket, timeout)
+        receive_reply(socket, timeout)
     }
 }
 
@@ -174,12 +174,13 @@ fn through_mesh(plan: &Plan, from: SocketAddr, to: SocketAddr, service: String) 
     let working = thread::spawn(move || echo(&worker));
     let known = wait_for_worker(plan, &requester, &service);
     let known = known.with_context(|| format!("the worker at {to} is not known at {from}"));
-    let run = known.and_then(|()| ask(plan, &mut (&requester, &Route::Mesh { service })));
+    let run = known.and_then(|()| send_requests(plan, &mut (&requester, &Route::Mesh { service })));
     drop(requester);
     end(context, working);
     run
 }
 
+/// Measures one run through a libzmq ROUTER-DEALER proxy in this process.
 fn through_proxy(plan: &Plan) -> Result<Run> {
     let context = zmq::Context::new();
     let front = context.socket(zmq::ROUTER)?;
@@ -203,7 +204,7 @@ fn through_proxy(plan: &Plan) -> Result<Run> {
     let worker = socket(&context, worker)?;
     let proxying = thread::spawn(move || zmq::proxy(&front, &back));
     let working = thread::spawn(move || echo(&worker));
-    let run = ask(plan, &mut (&requester, &route));
+    let run = send_requests(plan, &mut (&requester, &route));
     drop(requester);
     end(context, working);
     drop(proxying.join());
@@ -248,7 +249,7 @@ fn send(socket: &zmq::Socket, route: &Route, name: &str, body: &[u8]) -> Result<
 }
 
 /// Receives a reply, and returns the id of its request.
-fn receive(socket: &zmq::Socket, timeout: Duration) -> Result<u64> {
+fn receive_reply(socket: &zmq::Socket, timeout: Duration) -> Result<u64> {
     let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
     if socket.poll(zmq::POLLIN, timeout_ms)? == 0 {
         bail!(NO_ANSWER);
@@ -262,7 +263,7 @@ fn receive(socket: &zmq::Socket, timeout: Duration) -> Result<u64> {
 }
 
 /// Sends all requests, with a fixed number in flight, until all have a reply.
-fn ask(plan: &Plan, requester: &mut impl Requester) -> Result<Run> {
+fn send_requests(plan: &Plan, requester: &mut impl Requester) -> Result<Run> {
     let body = vec![b'x'; plan.size];
     // The first requests are not counted: caches are cold.
     let warm_up = (plan.count / 20).clamp(1, 10_000);

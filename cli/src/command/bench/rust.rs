@@ -64,6 +64,7 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
+    /// Subscribes to the prefix, and waits until a node has accepted the connection.
     pub(super) fn connect(options: Options, prefix: &str, timeout: Duration) -> Result<Self> {
         let connected = Arc::new(Notify::new());
         let notify = Arc::clone(&connected);

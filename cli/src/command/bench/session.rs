@@ -58,7 +58,7 @@ impl Session {
             |_, socket: &zmq::Socket| Ok(endpoints.iter().try_for_each(|it| socket.connect(it))?);
         Ok(Self {
             publishers,
-            subscribers: subscribers(plan, connect)?,
+            subscribers: connect_subscribers(plan, connect)?,
         })
     }
 
@@ -71,7 +71,7 @@ impl Session {
         let connect = |number, socket: &zmq::Socket| connect_to_node(socket, to[number % to.len()]);
         Ok(Self {
             publishers,
-            subscribers: subscribers(plan, connect)?,
+            subscribers: connect_subscribers(plan, connect)?,
         })
     }
 
@@ -156,12 +156,12 @@ impl Session {
                 let topic = path % plan.topics.len();
                 self.publishers[publisher].probe(&plan.topics[topic], path as u64)?;
             }
-            self.listen(&mut heard, step)?;
+            self.receive_probes(&mut heard, step)?;
         }
     }
 
     /// Receives probes until none arrives for a while.
-    fn listen(&mut self, heard: &mut [Vec<bool>], step: usize) -> Result<()> {
+    fn receive_probes(&mut self, heard: &mut [Vec<bool>], step: usize) -> Result<()> {
         let mut timeout_ms = ROUND_MS;
         for (subscriber, heard) in self.subscribers.iter_mut().zip(heard) {
             while heard.contains(&false) {
@@ -182,7 +182,7 @@ impl Session {
 }
 
 /// The subscribers of a plan. `connect` gets the number and the socket of each.
-fn subscribers(
+fn connect_subscribers(
     plan: &Plan,
     connect: impl Fn(usize, &zmq::Socket) -> Result<()>,
 ) -> Result<Vec<Subscriber>> {

@@ -11,6 +11,7 @@ pub(super) struct Spread {
 }
 
 impl Spread {
+    /// The minimum, median and maximum of the values. All are 0 if there are none.
     pub(super) fn of(values: impl Iterator<Item = f64>) -> Self {
         let mut sorted: Vec<f64> = values.collect();
         sorted.sort_by(f64::total_cmp);

@@ -70,16 +70,16 @@ impl Started {
     /// Starts all nodes. Returns the addresses for publishers and subscribers.
     pub(super) fn all(layout: Layout) -> Result<(Self, Vec<plan::Path>)> {
         let mut started = Self::default();
-        let nodes = started.mesh(layout, None)?;
+        let nodes = started.start_mesh(layout, None)?;
         let to = layout.receivers_of(&nodes).copied().collect();
         let mut paths = vec![plan::Path::Mesh { from: nodes[0], to }];
-        paths.extend(if_installed(started.nats(layout))?);
+        paths.extend(if_installed(started.start_nats(layout))?);
         Ok((started, paths))
     }
 
     /// Starts a mesh whose data folders are in this one, if any. Returns its first node.
     pub(super) fn three_nodes(&mut self, folder: Option<&Path>) -> Result<SocketAddr> {
-        Ok(self.mesh(Layout::THREE_NODES, folder)?[0])
+        Ok(self.start_mesh(Layout::THREE_NODES, folder)?[0])
     }
 
     /// Starts three NATS servers with JetStream that sync before each ack, unless NATS is missing
@@ -90,14 +90,14 @@ impl Started {
         let mut check = Command::new("nats-server");
         check.args(["-t", "-c"]).arg(&settings);
         if check.output().is_ok_and(|it| it.status.success()) {
-            self.jetstream(folder, Some(&settings))
+            self.start_jetstream(folder, Some(&settings))
         } else {
             Ok(None)
         }
     }
 
     /// Starts three NATS servers with JetStream, if that is installed. Returns the first one.
-    pub(super) fn jetstream(
+    pub(super) fn start_jetstream(
         &mut self,
         folder: &Path,
         settings: Option<&Path>,
@@ -140,7 +140,9 @@ impl Started {
         Ok(Some(free[0]))
     }
 
-    fn mesh(&mut self, layout: Layout, folder: Option<&Path>) -> Result<Vec<SocketAddr>> {
+    /// Starts the nodes, and waits until each sees all others. Returns their client addresses. With
+    /// a `folder`, each node has a data folder in it.
+    fn start_mesh(&mut self, layout: Layout, folder: Option<&Path>) -> Result<Vec<SocketAddr>> {
         let mut nodes: Vec<Ready> = Vec::new();
         for number in 1..=layout.nodes {
             let mut command = node_command()?;
@@ -178,16 +180,17 @@ impl Started {
         nodes.iter().map(|it| Ok(it.client.parse()?)).collect()
     }
 
-    fn nats(&mut self, layout: Layout) -> Result<plan::Path> {
+    fn start_nats(&mut self, layout: Layout) -> Result<plan::Path> {
         let folder = std::env::temp_dir().join(format!("zmesh-bench-{}", super::unique()));
         std::fs::create_dir(&folder)?;
-        let started = self.nats_in(&folder, layout);
+        let started = self.start_nats_in(&folder, layout);
         // The system cleans up the temporary files that remain.
         let _ = std::fs::remove_dir_all(&folder);
         started
     }
 
-    fn nats_in(&mut self, folder: &Path, layout: Layout) -> Result<plan::Path> {
+    /// Starts a cluster of NATS servers, which write their ports to files in `folder`.
+    fn start_nats_in(&mut self, folder: &Path, layout: Layout) -> Result<plan::Path> {
         let mut servers: Vec<Ports> = Vec::new();
         for _ in 0..layout.nodes {
             let mut command = Command::new("nats-server");

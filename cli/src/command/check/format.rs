@@ -35,12 +35,13 @@ fn measure(name: &'static str, value: u64, unit: &'static str, help: &'static st
 }
 
 fn measures(checked: &Checked) -> Vec<Measure> {
-    let mut all = of_messages(checked);
+    let mut all = message_measures(checked);
     all.extend(checked.mesh.iter().flat_map(of_work));
     all
 }
 
-fn of_messages(checked: &Checked) -> Vec<Measure> {
+/// The measures of members, links and messages. There are none without a snapshot.
+fn message_measures(checked: &Checked) -> Vec<Measure> {
     let Some(mesh) = &checked.mesh else {
         return Vec::new();
     };
@@ -142,14 +143,18 @@ pub(super) fn nagios(checked: &Checked) -> String {
     let mut summary = match &checked.mesh {
         Some(mesh) if findings.is_empty() => healthy_summary(mesh),
         Some(mesh) if checked.level == Level::Minor => {
-            format!("{}; minor: {}", healthy_summary(mesh), line(findings))
+            format!(
+                "{}; minor: {}",
+                healthy_summary(mesh),
+                summary_line(findings)
+            )
         }
-        Some(_) => line(findings),
+        Some(_) => summary_line(findings),
         // Such an error names its own remedy.
         None => String::from_iter(checked.findings.iter().map(|it| &*it.text)),
     };
     if !muted.is_empty() {
-        summary += &format!("; muted: {}", line(muted));
+        summary += &format!("; muted: {}", summary_line(muted));
     }
 
     let performance: Vec<String> = measures(checked)
@@ -173,7 +178,7 @@ fn healthy_summary(mesh: &Mesh) -> String {
 }
 
 /// The worst are first, because monitoring programs may cut the line. Each remedy is named once.
-fn line(findings: &[Finding]) -> String {
+fn summary_line(findings: &[Finding]) -> String {
     let mut remedies = BTreeSet::new();
     let texts = findings.iter().take(MAX_FINDINGS).map(|finding| {
         if !finding.muted && remedies.insert(&finding.remedy) {
@@ -314,7 +319,7 @@ mod tests {
 
     #[test]
     fn there_are_no_measurements_if_no_node_answers() {
-        let findings = vec![*super::super::unanswered(
+        let findings = vec![*super::super::no_snapshot_finding(
             &"127.0.0.1:1".parse().expect("an address"),
             Level::Critical,
             "nobody".into(),

@@ -83,7 +83,7 @@ pub(super) fn start(nodes: &[Ready]) -> Result<Demo> {
         spawn(move || publish(&clients))?;
 
         let (trading, stop) = channel();
-        let trader = spawn(move || trade(&orders, &stop))?;
+        let trader = spawn(move || send_orders(&orders, &stop))?;
         Ok(Demo { trading, trader })
     };
     started().context("cannot start the demo")
@@ -111,7 +111,7 @@ fn last_text(frames: &Frames) -> String {
 }
 
 /// Sends each order to the service and to the queue. Some tasks are delayed, so that they wait.
-fn trade(mesh: &Client, stop: &Receiver<()>) {
+fn send_orders(mesh: &Client, stop: &Receiver<()>) {
     for number in 0usize.. {
         if stop.recv_timeout(WORK_PAUSE) != Err(RecvTimeoutError::Timeout) {
             break;
@@ -142,7 +142,7 @@ fn publish(clients: &[Client]) {
         let change = prices[number].clamp(1000, 1_000_000) / 500;
         prices[number] = (prices[number] + rand::rng().random_range(-change..=change)).max(100);
         let topic = format!("STOCK.{symbol}");
-        let payload = quote(symbol, prices[number]);
+        let payload = quote_json(symbol, prices[number]);
         // If the node is down, its quotes are lost.
         let mesh = clients[number % clients.len()].with_timeout(PAUSE);
         let _ = client::wait(mesh.publish_unacked(topic, payload));
@@ -150,7 +150,7 @@ fn publish(clients: &[Client]) {
     }
 }
 
-fn quote(symbol: &str, cents: i64) -> String {
+fn quote_json(symbol: &str, cents: i64) -> String {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_quote_is_json() {
-        let value: serde_json::Value = serde_json::from_str(&quote("A", 12345)).expect("JSON");
+        let value: serde_json::Value = serde_json::from_str(&quote_json("A", 12345)).expect("JSON");
         assert_eq!(value["symbol"], "A");
         assert_eq!(value["price"], 123.45);
     }

@@ -44,7 +44,7 @@ impl Flags {
             data_dir: data_dir.context("--data-dir must be the path of a folder")?,
         };
         if let Some(path) = &args.config {
-            flags.read(path, args)?;
+            flags.read_config(path, args)?;
         }
         if let Some(key) = &args.key {
             flags.add("--key", key);
@@ -80,7 +80,9 @@ impl Flags {
         self.common.extend([flag.into(), value.into()]);
     }
 
-    fn read(&mut self, path: &Path, args: &DevArgs) -> Result<()> {
+    /// Reads the settings file of `--config`, and adds the flags that keep the mesh on this
+    /// machine.
+    fn read_config(&mut self, path: &Path, args: &DevArgs) -> Result<()> {
         let settings = Settings::without_files(&Sources {
             file: Some(path.into()),
             ..Sources::default()

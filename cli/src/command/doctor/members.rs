@@ -18,10 +18,10 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     // The hashes of the settings only add something if no named difference explains them.
     let mut differences = survey.mesh.differences.iter();
     if differences.all(|it| it.ends_in_seconds.is_some()) {
-        diagnosis.notes.extend(settings(survey));
+        diagnosis.notes.extend(differing_settings(survey));
     }
-    diagnosis.notes.extend(clocks(survey));
-    diagnosis.notes.extend(refused(survey));
+    diagnosis.notes.extend(clock_skew(survey));
+    diagnosis.notes.extend(refused_joins(survey));
 }
 
 /// The members that are on standby without a fault. With `zmesh init --data-hosts`, these are most
@@ -48,7 +48,7 @@ fn on_standby(survey: &Survey) -> Vec<Finding> {
 }
 
 /// The names grouped by value, as `a b: VALUE / c: VALUE`; `None` if all values are equal.
-fn differ<'a>(values: impl Iterator<Item = (&'a str, String)>) -> Option<String> {
+fn describe_difference<'a>(values: impl Iterator<Item = (&'a str, String)>) -> Option<String> {
     let mut by_value: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, value) in values {
         by_value.entry(value).or_default().push(name);
@@ -84,25 +84,26 @@ fn wrong_mesh(survey: &Survey) -> impl Iterator<Item = Finding> {
 fn versions(survey: &Survey) -> Option<Finding> {
     let versions = nodes(survey).map(|node| (&*node.name, node.version.clone()));
     Some(Finding::new(
-        format!("versions differ: {}", differ(versions)?),
+        format!("versions differ: {}", describe_difference(versions)?),
         "this is normal during an upgrade; upgrade the remaining nodes",
     ))
 }
 
 /// Settings that the nodes do not tell each other, and those of earlier versions.
-fn settings(survey: &Survey) -> Option<Finding> {
+fn differing_settings(survey: &Survey) -> Option<Finding> {
     let hashes = survey.seen.iter().filter_map(|seen| {
         let metrics = seen.metrics.as_deref()?;
-        let (_, hash) = samples(metrics, "zmesh_config_hash").next()?;
+        let (_, hash) = metric_samples(metrics, "zmesh_config_hash").next()?;
         Some((&*seen.name, format!("{hash:.0}")))
     });
     Some(Finding::new(
-        format!("settings differ: {}", differ(hashes)?),
+        format!("settings differ: {}", describe_difference(hashes)?),
         "compare the output of `zmesh node --print-config` on both nodes",
     ))
 }
 
-fn clocks(survey: &Survey) -> Option<Finding> {
+/// A finding if two members' clocks differ by at least `MIN_SKEW_SECONDS`.
+fn clock_skew(survey: &Survey) -> Option<Finding> {
     let known: Vec<(&str, i64)> = survey
         .seen
         .iter()
@@ -132,11 +133,11 @@ fn clocks(survey: &Survey) -> Option<Finding> {
 }
 
 /// Joins refused since the nodes started.
-fn refused(survey: &Survey) -> Vec<Finding> {
+fn refused_joins(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();
     for seen in &survey.seen {
         let metrics = seen.metrics.as_deref().unwrap_or_default();
-        for (labels, count) in samples(metrics, "zmesh_joins_refused_total") {
+        for (labels, count) in metric_samples(metrics, "zmesh_joins_refused_total") {
             if count < 1.0 {
                 continue;
             }
@@ -161,7 +162,7 @@ fn refused(survey: &Survey) -> Vec<Finding> {
 }
 
 /// The samples of a metric: labels and value.
-fn samples<'a>(page: &'a str, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
+fn metric_samples<'a>(page: &'a str, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
     page.lines().filter_map(move |line| {
         let rest = line.strip_prefix(name)?;
         let (labels, value) = rest.rsplit_once(' ')?;

@@ -96,8 +96,11 @@ impl Survey {
         }
 
         let members = map_concurrently(&nodes, |(name, advertised)| {
-            let seen = seen(name, advertised);
-            ((name.clone(), reach(node, advertised, &seen)), seen)
+            let seen = probe_from_here(name, advertised);
+            (
+                (name.clone(), probe_from_member(node, advertised, &seen)),
+                seen,
+            )
         });
         let (mut reaches, seen): (Vec<_>, _) = members.into_iter().unzip();
         let is_forbidden = |(_, reach): &mut (_, Result<Reach>)| {
@@ -162,7 +165,7 @@ fn of_member(mesh: &Mesh, node: &zmesh_node::report::current::MeshNode) -> (Stri
 
 /// Lets a member try to reach the others. The request goes through the given node, or else
 /// directly if the member responds to this machine.
-fn reach(node: &Address, advertised: &Node, seen: &Seen) -> Result<Reach> {
+fn probe_from_member(node: &Address, advertised: &Node, seen: &Seen) -> Result<Reach> {
     let through = read_reach(node, &[("node", &seen.name)]);
     through.or_else(|error| {
         if seen.metrics.is_some()
@@ -182,16 +185,16 @@ fn read_reach(node: &Address, query: &[(&str, &str)]) -> Result<Reach> {
     }
 }
 
-fn seen(name: &str, advertised: &Node) -> Seen {
+fn probe_from_here(name: &str, advertised: &Node) -> Seen {
     let mut seen = Seen {
         name: name.into(),
-        unreached: unreached(advertised),
+        unreached: unreachable_addresses(advertised),
         ..Seen::default()
     };
     let is_reachable = seen.unreached.iter().all(|it| it.port != "client");
     if is_reachable
         && let Ok(client) = advertised.client.parse::<Address>()
-        && let Ok((page, date)) = http::page(&client, "/metrics")
+        && let Ok((page, date)) = http::get_page(&client, "/metrics")
     {
         let remote = date.as_deref().and_then(date::of_http);
         seen.ahead = remote.map(|remote| remote - (date::now_ms() / 1000) as i64);
@@ -201,7 +204,7 @@ fn seen(name: &str, advertised: &Node) -> Seen {
 }
 
 /// The addresses of a node that refuse connections from this machine.
-fn unreached(advertised: &Node) -> Vec<Advertised> {
+fn unreachable_addresses(advertised: &Node) -> Vec<Advertised> {
     let all = [
         ("client", &advertised.client),
         ("gossip", &advertised.gossip),
@@ -230,7 +233,7 @@ fn other_node(asked: &Address, address: &Address) -> Result<OtherNode, Failure> 
     Ok(OtherNode {
         // A restart between the two questions also changes the epoch.
         has_namesake: differs && epoch(address, &[]) == own,
-        unreached: unreached(&node),
+        unreached: unreachable_addresses(&node),
         node,
     })
 }

@@ -25,6 +25,8 @@ struct Attempts {
     failed: BTreeMap<String, String>,
 }
 
+/// Adds findings about the addresses that members or this machine cannot reach, and about the other
+/// nodes that the user named.
 pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     for (name, reach) in &survey.reaches {
         let Err(error) = reach else { continue };
@@ -38,7 +40,7 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
         ));
     }
 
-    let tried = tried(survey);
+    let tried = attempts_by_target(survey);
     for (target, attempts) in &tried {
         if !attempts.failed.is_empty() {
             diagnosis
@@ -55,7 +57,7 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     }
 }
 
-fn tried(survey: &Survey) -> BTreeMap<Target, Attempts> {
+fn attempts_by_target(survey: &Survey) -> BTreeMap<Target, Attempts> {
     let mut all: BTreeMap<Target, Attempts> = BTreeMap::new();
     for (_, reach) in &survey.reaches {
         let Ok(reach) = reach else { continue };
@@ -106,6 +108,7 @@ fn unreachable_address(
     )
 }
 
+/// Advice for an unreachable address, based on the errors and on what else can be reached.
 fn remedy(target: &Target, attempts: &Attempts, errors: &str, is_peer_unreachable: bool) -> String {
     let peer = &target.peer;
     let port = &target.port;
@@ -203,7 +206,7 @@ fn of_other_node(
 ) -> Vec<Finding> {
     let other = match other {
         Ok(other) => other,
-        Err(failure) => return Vec::from_iter(unexamined(survey, address, failure)),
+        Err(failure) => return Vec::from_iter(unexamined_finding(survey, address, failure)),
     };
     let node = &other.node;
     let mesh = &survey.mesh;
@@ -216,7 +219,7 @@ fn of_other_node(
             "start it with the same --cluster",
         )];
     }
-    if let Some(finding) = duplicate(survey, address, other) {
+    if let Some(finding) = duplicate_finding(survey, address, other) {
         return vec![finding];
     }
     let living = mesh.nodes.iter().any(|other| {
@@ -250,7 +253,7 @@ fn of_other_node(
     found
 }
 
-fn unexamined(survey: &Survey, address: &Address, failure: &Failure) -> Option<Finding> {
+fn unexamined_finding(survey: &Survey, address: &Address, failure: &Failure) -> Option<Finding> {
     let is_member = overviews(&survey.mesh).any(|it| it.node.client == address.to_string());
     Some(match failure {
         Failure::NoAnswer(error) => Finding::new(
@@ -275,7 +278,7 @@ fn unexamined(survey: &Survey, address: &Address, failure: &Failure) -> Option<F
 }
 
 /// The finding for a node with the name or the address of a member, as on a cloned host.
-fn duplicate(survey: &Survey, address: &Address, other: &OtherNode) -> Option<Finding> {
+fn duplicate_finding(survey: &Survey, address: &Address, other: &OtherNode) -> Option<Finding> {
     let name = &other.node.name;
     let gossip = &other.node.gossip;
     if other.has_namesake {

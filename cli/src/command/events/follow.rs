@@ -77,7 +77,7 @@ struct MemberPoller {
 impl MemberPoller {
     /// Queries the members once. Returns false if the receiver has gone.
     fn poll(&mut self) -> bool {
-        let members = self.members();
+        let members = self.fetch_members();
         if members.is_none() != self.has_failed {
             self.has_failed = !self.has_failed;
             if self.has_failed {
@@ -93,7 +93,7 @@ impl MemberPoller {
         if self.mesh
             && let Some((members, by_first)) = members
         {
-            self.follow(&members, by_first);
+            self.update_subscriptions(&members, by_first);
         }
         !self.sender.is_closed()
     }
@@ -111,7 +111,7 @@ impl MemberPoller {
 
     /// The members according to the first node or, with `mesh`, to another one; and whether it was
     /// the first.
-    fn members(&self) -> Option<(Members, bool)> {
+    fn fetch_members(&self) -> Option<(Members, bool)> {
         if let Some(members) = members_of(&self.first) {
             return Some((members, true));
         }
@@ -125,7 +125,9 @@ impl MemberPoller {
         other.map(|members| (members, false))
     }
 
-    fn follow(&mut self, members: &Members, by_first: bool) {
+    /// Subscribes at new living members, and ends the subscriptions at those that left or are
+    /// forgotten. `by_first` says that the list comes from the first node.
+    fn update_subscriptions(&mut self, members: &Members, by_first: bool) {
         // A dead member may return with the same address, so its connection stays until the mesh
         // forgets the member.
         let wanted = |client: &String| {

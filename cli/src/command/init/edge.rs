@@ -56,6 +56,8 @@ pub(super) fn check(route: &RouteArgs) -> Result<()> {
     Ok(uplink.check()?)
 }
 
+/// Writes a new key pair, the hub's public key, the settings and the installer to `out`, with
+/// copies of the files that the uplink needs.
 pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKey) -> Result<()> {
     let pair = KeyPair::generate();
     write(
@@ -66,7 +68,7 @@ pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKe
     write(&out.join(SECRET), &pair.secret_file(), Visibility::Secret)?;
     write(&out.join(HUB_KEY), &hub.file(), Visibility::Public)?;
 
-    let mut settings = settings(args, name);
+    let mut settings = settings_file(args, name);
     let mut installed = vec![SECRET, HUB_KEY];
     if let Some(proxy) = args.route.uplink_proxy.as_deref() {
         settings += &format!("uplink-proxy = {}\n", Value::from(proxy));
@@ -93,7 +95,7 @@ pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKe
     write_installer(out, &installed)
 }
 
-fn settings(args: &InitArgs, name: &str) -> String {
+fn settings_file(args: &InitArgs, name: &str) -> String {
     let uplink = addresses(args.hosts.iter(), args.port);
     let data_dir = Value::from(args.data_dir.as_str());
     format!(
@@ -109,6 +111,7 @@ data-dir = {data_dir}
     )
 }
 
+/// The text that lists the new files, and says what to do at the hub and at the edge.
 pub(super) fn next_steps(route: &RouteArgs, out: &Path, name: &str) -> String {
     let secrets = match route.uplink_proxy_password_file {
         Some(_) => format!("{SECRET} {PROXY_PASSWORD}"),

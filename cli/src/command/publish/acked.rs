@@ -25,6 +25,7 @@ pub(super) struct Acked<'a> {
 }
 
 impl<'a> Acked<'a> {
+    /// Waits until a node is reachable, and builds a client without automatic retries.
     pub(super) fn open(args: &'a PubArgs) -> Result<Self> {
         client::reach(&args.target, args.timeout.unwrap_or(NODE_TIMEOUT))?;
         let mut options = client::options(&args.target).timeout(args.timeout.unwrap_or(TIMEOUT));

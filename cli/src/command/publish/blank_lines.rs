@@ -45,7 +45,7 @@ impl<'a> BlankLines<'a> {
             return Ok(true);
         }
 
-        let storage = self.storage()?;
+        let storage = self.cached_storage()?;
         let topic = printable(&self.args.topic);
         let warning = match storage.as_str() {
             "values" => Some(format!(
@@ -67,19 +67,19 @@ impl<'a> BlankLines<'a> {
         Ok(storage != "feed")
     }
 
-    fn storage(&mut self) -> Result<String> {
+    fn cached_storage(&mut self) -> Result<String> {
         if let Some((storage, at)) = &self.answer
             && at.elapsed() < ANSWER_LIFETIME
         {
             return Ok(storage.clone());
         }
 
-        let storage = self.ask()?;
+        let storage = self.fetch_storage()?;
         self.answer = Some((storage.clone(), Instant::now()));
         Ok(storage)
     }
 
-    fn ask(&mut self) -> Result<String> {
+    fn fetch_storage(&mut self) -> Result<String> {
         let client = match &self.client {
             Some(client) => client,
             None => {

@@ -27,6 +27,8 @@ struct Ended {
     last_line: Option<String>,
 }
 
+/// Runs the command for each task, until `--count` is reached or the worker stops. The outcome is
+/// negative if the worker is idle for `--timeout`.
 pub(super) fn run(args: &PullArgs, command: &str, worker: &Worker) -> Result<Outcome> {
     let mut received = 0;
     let ended = AtomicU64::new(0);
@@ -52,15 +54,15 @@ pub(super) fn run(args: &PullArgs, command: &str, worker: &Worker) -> Result<Out
         Ok(None)
     };
     worker::run_each(args.concurrency(), next, |(task, ack)| {
-        let done = work(args, command, &task, &ack).inspect_err(|_| worker.stop());
+        let done = run_task(args, command, &task, &ack).inspect_err(|_| worker.stop());
         ended.fetch_add(1, Ordering::Relaxed);
-        done.map(|ended| report(ended, ack))
+        done.map(|ended| report_outcome(ended, ack))
     })?;
     Ok(outcome)
 }
 
 /// Runs the command until it has ended. `None` if its time limit ends it.
-fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option<Ended>> {
+fn run_task(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option<Ended>> {
     let body = task.body.to_vec();
     let input = if args.raw {
         body.concat()
@@ -85,7 +87,7 @@ fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option
     }
 }
 
-fn report(ended: Option<Ended>, ack: Ack) {
+fn report_outcome(ended: Option<Ended>, ack: Ack) {
     let id = printable_bytes(ack.id());
     let code = ended.as_ref().and_then(|it| it.status.code());
     let reason = match ended {

@@ -52,6 +52,7 @@ pub(super) struct Pusher<'a> {
 }
 
 impl<'a> Pusher<'a> {
+    /// Waits until a node is reachable, and builds a client without automatic retries.
     pub(super) fn open(args: &'a PushArgs) -> Result<Self> {
         client::reach(&args.target, args.timeout.unwrap_or(NODE_TIMEOUT))?;
         let mut options = client::options(&args.target);
@@ -110,6 +111,8 @@ impl<'a> Pusher<'a> {
         sent
     }
 
+    /// Sends the window's tasks, and repeats them after transient errors. Fails if none is
+    /// committed or refused within the timeout.
     fn send_window(&mut self) -> Result<()> {
         let timeout = self.args.timeout.unwrap_or(TIMEOUT);
         let mut progress_at = Instant::now();

@@ -44,7 +44,7 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
     }
 
     let (mut file, saved) = CursorFile::open(path)?;
-    let mut follower = follow(args, topic, &saved)?;
+    let mut follower = open_follower(args, topic, &saved)?;
     file.save(follower.cursor())?;
     signals::on_stop(|| {
         IS_STOPPED.store(true, Ordering::Relaxed);
@@ -60,7 +60,7 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
         let printed = print_batch(args, &mut follower, &mut output, &mut left)?;
         output.flush()?;
         file.save(follower.cursor())?;
-        if printed.map_err(|error| explain(error, path))? > 0 {
+        if printed.map_err(|error| explain_error(error, path))? > 0 {
             printed_at = Instant::now();
         } else if args.timeout.is_some_and(|it| printed_at.elapsed() >= it) {
             return Ok(Outcome::Negative);
@@ -75,7 +75,7 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
 }
 
 /// The topic was accepted before, so a refused read is usually due to the saved cursor.
-fn explain(error: Error, path: &Path) -> anyhow::Error {
+fn explain_error(error: Error, path: &Path) -> anyhow::Error {
     if error.kind() == ErrorKind::BadRequest && error.text().contains("cursor is damaged") {
         anyhow!(
             "the cursor in {} is damaged, or belongs to another topic: name another file, or \
@@ -87,7 +87,7 @@ fn explain(error: Error, path: &Path) -> anyhow::Error {
     }
 }
 
-fn follow(args: &SubArgs, topic: &str, saved: &str) -> Result<Follower> {
+fn open_follower(args: &SubArgs, topic: &str, saved: &str) -> Result<Follower> {
     let timeout = args.timeout.map_or(NODE_TIMEOUT, |it| it.min(NODE_TIMEOUT));
     client::reach(&args.target, timeout)?;
     let client = client::build(client::options(&args.target).timeout(NODE_TIMEOUT))?;

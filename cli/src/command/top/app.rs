@@ -2,7 +2,7 @@
 
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-use super::grid::{Grid, Section};
+use super::grid::{Grid, Section, SortOrder};
 use super::sample::{History, Sample, Selection};
 
 /// Number of rows that the page keys move.
@@ -15,7 +15,7 @@ pub(super) struct App {
     pub(super) failure: Option<String>,
     pub(super) section: Section,
     /// The sort column of each section, and whether the order is descending.
-    orders: [(usize, bool); Section::ALL.len()],
+    orders: [SortOrder; Section::ALL.len()],
     /// The selected row of each section.
     rows: [usize; Section::ALL.len()],
     /// The node whose links and clients are shown; `None` for the one that answers the queries.
@@ -52,7 +52,7 @@ impl App {
         }
     }
 
-    pub(super) fn take(&mut self, sample: anyhow::Result<Sample>) {
+    pub(super) fn add_sample(&mut self, sample: anyhow::Result<Sample>) {
         match sample {
             Ok(sample) => {
                 self.failure = None;
@@ -68,13 +68,12 @@ impl App {
     /// The sorted rows of the current section.
     pub(super) fn grid(&self) -> Option<Grid> {
         let mut grid = Grid::of(self.section, self.history.as_ref()?);
-        let (column, reverse) = self.order();
-        grid.sort(column, reverse);
+        grid.sort(self.order());
         Some(grid)
     }
 
     /// The sort column of the current section, and whether the order is descending.
-    pub(super) fn order(&self) -> (usize, bool) {
+    pub(super) fn order(&self) -> SortOrder {
         self.orders[self.section as usize]
     }
 
@@ -84,7 +83,8 @@ impl App {
         Some(self.rows[self.section as usize].min(last))
     }
 
-    pub(super) fn key(&mut self, key: KeyEvent) -> Effect {
+    /// Applies a key press, and returns what the screen's loop must do next.
+    pub(super) fn handle_key(&mut self, key: KeyEvent) -> Effect {
         if key.kind == KeyEventKind::Release {
             return Effect::Nothing;
         }
@@ -101,8 +101,8 @@ impl App {
             KeyCode::Left | KeyCode::Char('<') => self.sort_by(-1),
             KeyCode::Right | KeyCode::Char('>') => self.sort_by(1),
             KeyCode::Char('r') => {
-                let (_, reverse) = &mut self.orders[self.section as usize];
-                *reverse = !*reverse;
+                let order = &mut self.orders[self.section as usize];
+                order.is_descending = !order.is_descending;
             }
             KeyCode::Up | KeyCode::Char('k') => self.move_selection(-1),
             KeyCode::Down | KeyCode::Char('j') => self.move_selection(1),
@@ -110,7 +110,7 @@ impl App {
             KeyCode::PageDown => self.move_selection(PAGE),
             KeyCode::Home => self.rows[self.section as usize] = 0,
             KeyCode::End => self.move_selection(isize::MAX),
-            KeyCode::Enter => return self.enter(),
+            KeyCode::Enter => return self.show_selected_clients(),
             KeyCode::Char('n') => return self.cycle_node(1),
             KeyCode::Char('p') => return self.cycle_node(-1),
             _ => {}
@@ -130,7 +130,7 @@ impl App {
 
     fn sort_by(&mut self, step: isize) {
         let columns = self.section.columns().len() as isize;
-        let (column, _) = &mut self.orders[self.section as usize];
+        let column = &mut self.orders[self.section as usize].column;
         *column = (*column as isize + step).rem_euclid(columns) as usize;
     }
 
@@ -143,7 +143,7 @@ impl App {
 
     /// Shows the clients of the selected node, or of the owner of the selected topic, service or
     /// queue.
-    fn enter(&mut self) -> Effect {
+    fn show_selected_clients(&mut self) -> Effect {
         let column = match self.section {
             Section::Nodes | Section::Links => 0,
             Section::Topics | Section::Services | Section::Queues => 1,
@@ -193,7 +193,7 @@ mod tests {
             ..MeshNode::default()
         };
         let mut app = App::new();
-        app.take(Ok(Sample {
+        app.add_sample(Ok(Sample {
             mesh: Mesh {
                 node: "a".into(),
                 members: ["a", "b", "c"].map(member).into(),
@@ -208,7 +208,7 @@ mod tests {
     fn press(app: &mut App, keys: &[KeyCode]) -> Effect {
         let mut after = Effect::Nothing;
         for key in keys {
-            after = app.key(KeyEvent::new(*key, KeyModifiers::NONE));
+            after = app.handle_key(KeyEvent::new(*key, KeyModifiers::NONE));
         }
         after
     }
@@ -219,7 +219,7 @@ mod tests {
         assert_eq!(press(&mut app, &[KeyCode::Char('q')]), Effect::Leave);
         assert_eq!(press(&mut app, &[KeyCode::Esc]), Effect::Leave);
         let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-        assert_eq!(app.key(interrupt), Effect::Leave);
+        assert_eq!(app.handle_key(interrupt), Effect::Leave);
         assert_eq!(press(&mut app, &[KeyCode::Char('3')]), Effect::Refresh);
         assert_eq!(app.section, Section::Topics);
         press(&mut app, &[KeyCode::Tab]);
@@ -228,9 +228,12 @@ mod tests {
         press(&mut app, &[KeyCode::Char('6'), KeyCode::BackTab]);
         assert_eq!(app.section, Section::Services);
         press(&mut app, &[KeyCode::Tab, KeyCode::Tab, KeyCode::Left]);
-        assert_eq!(app.order(), (Section::Nodes.columns().len() - 1, false));
+        assert_eq!(
+            app.order(),
+            SortOrder::ascending(Section::Nodes.columns().len() - 1)
+        );
         press(&mut app, &[KeyCode::Right, KeyCode::Char('r')]);
-        assert_eq!(app.order(), (0, true));
+        assert_eq!(app.order(), SortOrder::descending(0));
     }
 
     #[test]

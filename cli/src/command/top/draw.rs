@@ -21,8 +21,9 @@ const MAX_COLUMN_WIDTH: usize = 40;
 /// How many lines the findings take at most.
 const FINDING_LINES: usize = 4;
 
+/// Draws the whole screen: headline, findings, tabs, the section's table and the keys.
 pub(super) fn draw(frame: &mut Frame, app: &App) {
-    let lines = trouble(app);
+    let lines = warning_lines(app);
     let rows = Layout::vertical([
         Constraint::Length(1),
         Constraint::Length(lines.len().max(1) as u16),
@@ -35,12 +36,12 @@ pub(super) fn draw(frame: &mut Frame, app: &App) {
     if let Some(history) = &app.history {
         let headline = printable(&sample::headline(history));
         frame.render_widget(bold(headline), head);
-        frame.render_widget(self::tabs(app), tabs);
+        frame.render_widget(tab_line(app), tabs);
     }
 
     frame.render_widget(Paragraph::new(lines), trouble);
     if let Some(grid) = app.grid() {
-        table(frame, app, &grid, body);
+        draw_table(frame, app, &grid, body);
     }
     frame.render_widget(Paragraph::new(KEYS).style(dim()), keys);
 }
@@ -54,7 +55,7 @@ fn dim() -> Style {
 }
 
 /// The worst findings, after a warning if the data on the screen is old or incomplete.
-fn trouble(app: &App) -> Vec<Line<'static>> {
+fn warning_lines(app: &App) -> Vec<Line<'static>> {
     let red = |text: &str| Line::styled(printable(text), Color::Red);
     if let Some(error) = &app.failure {
         return vec![red(&format!("OLD, no answer: {error}"))];
@@ -90,7 +91,7 @@ fn trouble(app: &App) -> Vec<Line<'static>> {
     lines
 }
 
-fn tabs(app: &App) -> Line<'static> {
+fn tab_line(app: &App) -> Line<'static> {
     let mut spans = Vec::new();
     for (number, section) in Section::ALL.into_iter().enumerate() {
         let name = match (&app.history, section == app.section) {
@@ -107,11 +108,12 @@ fn tabs(app: &App) -> Line<'static> {
     Line::from(spans)
 }
 
-fn table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
+/// Draws a section's rows, and marks the sort column and the selected row.
+fn draw_table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
     let columns = grid.section.columns();
-    let (sorted, reverse) = app.order();
+    let order = app.order();
     let titles = columns.iter().enumerate().map(|(number, (name, align))| {
-        let mark = match (number == sorted, reverse) {
+        let mark = match (number == order.column, order.is_descending) {
             (false, _) => "",
             (true, true) => "\u{2193}",
             (true, false) => "\u{2191}",
@@ -125,7 +127,7 @@ fn table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
             .iter()
             .zip(columns)
             .map(|(cell, (_, align))| aligned(shown(&cell.text), *align));
-        Row::new(cells).style(style(grid.section, &row[1].text))
+        Row::new(cells).style(row_style(grid.section, &row[1].text))
     });
 
     let widths = (0..columns.len()).map(|column| {
@@ -137,7 +139,7 @@ fn table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
             .max()
             .unwrap_or(0);
         let (name, _) = columns[column];
-        let mark_width = if column == sorted { 1 } else { 0 };
+        let mark_width = if column == order.column { 1 } else { 0 };
         let title = name.len() + mark_width;
         Constraint::Length(longest.max(title).min(MAX_COLUMN_WIDTH) as u16)
     });
@@ -173,7 +175,7 @@ fn aligned(text: String, align: Align) -> Cell<'static> {
 }
 
 /// The colour of a row of nodes or links, by its state.
-fn style(section: Section, state: &str) -> Style {
+fn row_style(section: Section, state: &str) -> Style {
     let by_state = [Section::Nodes, Section::Links].contains(&section);
     match state {
         "dead" | "silent" | "down" if by_state => Style::new().fg(Color::Red),
@@ -220,7 +222,7 @@ mod tests {
             ..Member::default()
         };
         let mut app = App::new();
-        app.take(Ok(Sample {
+        app.add_sample(Ok(Sample {
             mesh: Mesh {
                 cluster: "test".into(),
                 node: "node0".into(),
@@ -281,7 +283,7 @@ mod tests {
                 limit_bytes: 100,
                 ..Kept::default()
             };
-            app.take(Ok(sample.clone()));
+            app.add_sample(Ok(sample.clone()));
             let shown = screen(&app, 200, 24);
             assert!(shown[1].trim_end().starts_with(warning), "{shown:#?}");
             let headline = format!("last values fill {bytes}% at node1");
@@ -293,7 +295,7 @@ mod tests {
     fn a_topic_cannot_move_the_cursor_and_a_failure_is_shown() {
         let mut app = app(1);
         app.section = Section::Topics;
-        app.take(Err(anyhow::anyhow!("nobody there")));
+        app.add_sample(Err(anyhow::anyhow!("nobody there")));
         let shown = screen(&app, 80, 24);
         assert!(shown[1].starts_with("OLD, no answer: nobody there"));
         assert!(shown[4].starts_with("\\u{1b}[2J"), "{shown:#?}");

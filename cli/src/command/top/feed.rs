@@ -23,7 +23,7 @@ impl Feed {
         let node = node.clone();
         thread::Builder::new()
             .name("samples".into())
-            .spawn(move || follow(&node, selection, &selected, &send_sample))
+            .spawn(move || poll_mesh(&node, selection, &selected, &send_sample))
             .context("cannot start a thread")?;
         Ok(Self {
             samples,
@@ -38,7 +38,7 @@ impl Feed {
 }
 
 /// Takes snapshots until the receiver has gone.
-fn follow(
+fn poll_mesh(
     node: &Address,
     mut selection: Selection,
     selected: &Receiver<Selection>,

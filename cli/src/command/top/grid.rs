@@ -5,10 +5,38 @@ use std::time::Duration;
 
 use zmesh_node::report::current::{Connection, Link};
 
-use super::sample::{History, dropped, requests, short};
+use super::sample::{History, dropped, format_short, requests};
 use super::work;
 use crate::output::Align::{self, *};
 use crate::output::{Table, age, bytes};
+
+/// The column `MSG/s` of the topics.
+const TOPIC_RATE_COLUMN: usize = 2;
+/// The column `BUFFER` of the clients.
+const CLIENT_BUFFER_COLUMN: usize = 7;
+
+/// The column by which rows are sorted, and the direction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SortOrder {
+    pub(super) column: usize,
+    pub(super) is_descending: bool,
+}
+
+impl SortOrder {
+    pub(super) fn ascending(column: usize) -> Self {
+        Self {
+            column,
+            is_descending: false,
+        }
+    }
+
+    pub(super) fn descending(column: usize) -> Self {
+        Self {
+            column,
+            is_descending: true,
+        }
+    }
+}
 
 /// A section of the screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,15 +71,16 @@ impl Section {
         }
     }
 
-    /// The first sort column, and whether the order is descending.
-    pub(super) fn first_order(self) -> (usize, bool) {
+    /// The order of the rows until the user chooses another.
+    pub(super) fn first_order(self) -> SortOrder {
         match self {
-            Self::Nodes | Self::Links | Self::Services | Self::Queues => (0, false),
-            Self::Topics => (2, true),
-            Self::Clients => (7, true),
+            Self::Nodes | Self::Links | Self::Services | Self::Queues => SortOrder::ascending(0),
+            Self::Topics => SortOrder::descending(TOPIC_RATE_COLUMN),
+            Self::Clients => SortOrder::descending(CLIENT_BUFFER_COLUMN),
         }
     }
 
+    /// The title and alignment of each column, in the order of a row's cells.
     pub(super) fn columns(self) -> &'static [(&'static str, Align)] {
         match self {
             Self::Nodes => &[
@@ -143,11 +172,13 @@ impl Cell {
 
     pub(super) fn count(number: impl Into<u64>) -> Self {
         let number = number.into() as f64;
-        Self::number(number, short(number))
+        Self::number(number, format_short(number))
     }
 
     pub(super) fn rate(rate: Option<f64>) -> Self {
-        rate.map_or(Self::text(""), |rate| Self::number(rate, short(rate)))
+        rate.map_or(Self::text(""), |rate| {
+            Self::number(rate, format_short(rate))
+        })
     }
 
     fn bytes(count: u64) -> Self {
@@ -163,11 +194,11 @@ impl Cell {
     fn micros(micros: Option<u64>) -> Self {
         micros.map_or(Self::text(""), |micros| {
             let shown = format!("{:.3?}", Duration::from_micros(micros));
-            Self::number(micros as f64, trimmed(&shown))
+            Self::number(micros as f64, trim_zeros(&shown))
         })
     }
 
-    fn order(&self, other: &Self) -> Ordering {
+    fn compare(&self, other: &Self) -> Ordering {
         match (self.number, other.number) {
             (Some(one), Some(other)) => one.total_cmp(&other),
             (None, Some(_)) => Ordering::Less,
@@ -178,7 +209,7 @@ impl Cell {
 }
 
 /// A time without trailing zeros: `2.500ms` is `2.5ms`.
-fn trimmed(shown: &str) -> String {
+fn trim_zeros(shown: &str) -> String {
     let unit = shown.find(|c: char| c != '.' && !c.is_ascii_digit());
     let (number, unit) = shown.split_at(unit.unwrap_or(shown.len()));
     let number = if number.contains('.') {
@@ -198,22 +229,30 @@ pub(super) struct Grid {
 impl Grid {
     pub(super) fn of(section: Section, history: &History) -> Self {
         let rows = match section {
-            Section::Nodes => nodes(history),
-            Section::Links => links(history),
-            Section::Topics => topics(history),
-            Section::Clients => clients(history),
-            Section::Services => work::services(history),
-            Section::Queues => work::queues(history),
+            Section::Nodes => node_rows(history),
+            Section::Links => link_rows(history),
+            Section::Topics => topic_rows(history),
+            Section::Clients => client_rows(history),
+            Section::Services => work::service_rows(history),
+            Section::Queues => work::queue_rows(history),
         };
         Self { section, rows }
     }
 
     /// Sorts by a column. Rows with equal values keep the order of the first column.
-    pub(super) fn sort(&mut self, column: usize, reverse: bool) {
+    pub(super) fn sort(&mut self, order: SortOrder) {
+        let SortOrder {
+            column,
+            is_descending,
+        } = order;
         self.rows.sort_by(|one, other| {
-            let order = one[column].order(&other[column]);
-            let order = if reverse { order.reverse() } else { order };
-            order.then_with(|| one[0].order(&other[0]))
+            let order = one[column].compare(&other[column]);
+            let order = if is_descending {
+                order.reverse()
+            } else {
+                order
+            };
+            order.then_with(|| one[0].compare(&other[0]))
         });
     }
 
@@ -226,7 +265,8 @@ impl Grid {
     }
 }
 
-fn nodes(history: &History) -> Vec<Vec<Cell>> {
+/// A row for each member. One without an overview has only its name and state.
+fn node_rows(history: &History) -> Vec<Vec<Cell>> {
     let sample = &history.now;
     let members = sample.mesh.members.iter();
     let rows = members.map(|member| {
@@ -278,7 +318,8 @@ fn nodes(history: &History) -> Vec<Vec<Cell>> {
     rows.collect()
 }
 
-fn links(history: &History) -> Vec<Vec<Cell>> {
+/// A row for each link of the selected node. Rates need an earlier sample of the same node.
+fn link_rows(history: &History) -> Vec<Vec<Cell>> {
     let before = history
         .before
         .as_ref()
@@ -309,7 +350,7 @@ fn links(history: &History) -> Vec<Vec<Cell>> {
     rows.collect()
 }
 
-fn topics(history: &History) -> Vec<Vec<Cell>> {
+fn topic_rows(history: &History) -> Vec<Vec<Cell>> {
     let overviews = history.now.overviews();
     let rows = overviews.flat_map(|overview| {
         overview.topics.iter().map(|topic| {
@@ -324,7 +365,8 @@ fn topics(history: &History) -> Vec<Vec<Cell>> {
     rows.collect()
 }
 
-fn clients(history: &History) -> Vec<Vec<Cell>> {
+/// A row for each client of the selected node. Rates need an earlier sample of the same node.
+fn client_rows(history: &History) -> Vec<Vec<Cell>> {
     let before = history
         .before
         .as_ref()
@@ -468,8 +510,7 @@ mod tests {
         let mut history = History::new(sample(1000, 10));
         history.push(sample(2000, 30));
         let mut grid = Grid::of(section, &history);
-        let (column, reverse) = section.first_order();
-        grid.sort(column, reverse);
+        grid.sort(section.first_order());
         let columns = section.columns().len();
         assert!(grid.rows.iter().all(|row| row.len() == columns));
         grid.rows
@@ -498,16 +539,16 @@ mod tests {
     fn numbers_are_sorted_as_numbers_and_both_ways() {
         let history = History::new(sample(1000, 1));
         let mut grid = Grid::of(Section::Topics, &history);
-        grid.sort(2, false);
+        grid.sort(SortOrder::ascending(2));
         assert_eq!(grid.rows[0][0].text, "slow");
-        grid.sort(2, true);
+        grid.sort(SortOrder::descending(2));
         assert_eq!(grid.rows[0][0].text, "fast");
     }
 
     #[test]
     fn times_have_no_trailing_zeros() {
-        assert_eq!(trimmed("100.000µs"), "100µs");
-        assert_eq!(trimmed("2.500ms"), "2.5ms");
-        assert_eq!(trimmed("10s"), "10s");
+        assert_eq!(trim_zeros("100.000µs"), "100µs");
+        assert_eq!(trim_zeros("2.500ms"), "2.5ms");
+        assert_eq!(trim_zeros("10s"), "10s");
     }
 }

@@ -56,6 +56,7 @@ pub(super) fn mesh_text(node: &Address) -> Result<String> {
 }
 
 impl Sample {
+    /// Queries the mesh, and also the selected node's links and clients if the selection has them.
     pub(super) fn take(node: &Address, selection: &Selection) -> Result<Self> {
         let mesh: Mesh = http::read(node, &mesh_text(node)?)?;
         let of = selection.node.clone().unwrap_or_else(|| mesh.node.clone());
@@ -177,7 +178,7 @@ pub(super) fn requests(overview: &Overview) -> u64 {
 
 /// The node whose last values take most of their memory, and how much of it. `None` if there are no
 /// last values.
-fn fullest(sample: &Sample) -> Option<(&str, f64)> {
+fn fullest_node(sample: &Sample) -> Option<(&str, f64)> {
     let with_values = sample.overviews().filter(|it| it.kept.topics > 0);
     let used = with_values.map(|overview| {
         let part = overview.kept.bytes as f64 / overview.kept.limit_bytes.max(1) as f64;
@@ -220,10 +221,10 @@ pub(super) fn headline(history: &History) -> String {
             .nodes
             .iter()
             .filter_map(|node| history.node_rate(&node.name, counter));
-        short(rates.sum())
+        format_short(rates.sum())
     };
     let tasks: u64 = sample.overviews().map(|it| it.tasks.ready).sum();
-    let kept = fullest(sample).map_or(String::new(), |(node, part)| {
+    let kept = fullest_node(sample).map_or(String::new(), |(node, part)| {
         format!("last values fill {:.0}% at {node}; ", part * 100.0)
     });
     format!(
@@ -235,13 +236,13 @@ pub(super) fn headline(history: &History) -> String {
         sum(|it| it.node.delivered_messages),
         sum(dropped),
         sum(requests),
-        short(tasks as f64),
+        format_short(tasks as f64),
         mesh.node,
     )
 }
 
 /// A number in at most five characters, such as `12.3k`.
-pub(super) fn short(number: f64) -> String {
+pub(super) fn format_short(number: f64) -> String {
     // The sum of no numbers is -0.
     let number = number + 0.0;
     match number {
@@ -285,7 +286,7 @@ mod tests {
 
     #[test]
     fn numbers_stay_short() {
-        let shown = [0.0, 0.5, 12.3, 9999.0, 12_340.0, 1.5e6, 2e9].map(short);
+        let shown = [0.0, 0.5, 12.3, 9999.0, 12_340.0, 1.5e6, 2e9].map(format_short);
         assert_eq!(shown, ["0", "0.5", "12", "9999", "12.3k", "1.5M", "2.0G"]);
     }
 }

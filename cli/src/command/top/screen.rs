@@ -23,7 +23,7 @@ pub(super) fn run(node: &Address) -> Result<()> {
     let mut app = App::new();
     let feed = Feed::start(node, app.selection())?;
     // If the node does not answer, the error appears on the ordinary terminal.
-    app.take(Ok(feed
+    app.add_sample(Ok(feed
         .samples
         .recv()
         .context("the thread that queries the mesh has ended")??));
@@ -32,12 +32,13 @@ pub(super) fn run(node: &Address) -> Result<()> {
     signals::on_stop(move || stop.store(true, Ordering::Relaxed))?;
     // This also restores the terminal at a panic, before the panic is printed.
     let mut terminal = ratatui::try_init().context("cannot draw on this terminal: try --once")?;
-    let shown = show(&mut terminal, &mut app, &feed, &stopped);
+    let shown = run_event_loop(&mut terminal, &mut app, &feed, &stopped);
     let restored = ratatui::try_restore().context("cannot give the terminal back: try `reset`");
     shown.and(restored)
 }
 
-fn show(
+/// Takes new samples, draws and handles keys, until the user leaves or `stopped` is set.
+fn run_event_loop(
     terminal: &mut DefaultTerminal,
     app: &mut App,
     feed: &Feed,
@@ -46,7 +47,7 @@ fn show(
     while !stopped.load(Ordering::Relaxed) {
         loop {
             match feed.samples.try_recv() {
-                Ok(sample) => app.take(sample),
+                Ok(sample) => app.add_sample(sample),
                 Err(TryRecvError::Empty) => break,
                 Err(TryRecvError::Disconnected) => {
                     bail!("the thread that queries the mesh has ended")
@@ -60,7 +61,7 @@ fn show(
         }
 
         if let Event::Key(key) = event::read()? {
-            match app.key(key) {
+            match app.handle_key(key) {
                 Effect::Leave => return Ok(()),
                 Effect::Refresh => feed.select(app.selection()),
                 Effect::Nothing => {}

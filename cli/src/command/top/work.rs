@@ -5,7 +5,8 @@ use zmesh_node::report::current::Queue;
 use super::grid::Cell;
 use super::sample::History;
 
-pub(super) fn services(history: &History) -> Vec<Vec<Cell>> {
+/// A row for each service, with the rates that the mesh reports.
+pub(super) fn service_rows(history: &History) -> Vec<Vec<Cell>> {
     let services = history.now.mesh.services.iter();
     let rows = services.map(|service| {
         vec![
@@ -22,7 +23,8 @@ pub(super) fn services(history: &History) -> Vec<Vec<Cell>> {
     rows.collect()
 }
 
-pub(super) fn queues(history: &History) -> Vec<Vec<Cell>> {
+/// A row for each queue. Its rate needs an earlier sample with the same owner.
+pub(super) fn queue_rows(history: &History) -> Vec<Vec<Cell>> {
     let before = history.before.as_ref().map(|it| &it.mesh.queues);
     let earlier = |queue: &Queue| {
         // The new owner of a queue that has moved counts from zero.

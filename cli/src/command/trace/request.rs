@@ -10,6 +10,7 @@ use crate::output::Align::*;
 use crate::output::{Table, printable, thousands};
 use crate::{http, output, stderr};
 
+/// Prints the steps of a request. The outcome is negative if no node remembers any.
 pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
     let node = args.ask.target.node();
     let body = match http::get(node, "request", &[("id", id)])? {
@@ -32,7 +33,7 @@ pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
     if args.ask.json {
         output::print(&body)?;
     } else if is_known {
-        output::print(&text(&report))?;
+        output::print(&format_trace(&report))?;
     }
 
     Ok(if report.steps.is_empty() {
@@ -42,7 +43,8 @@ pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
     })
 }
 
-fn text(report: &RequestTrace) -> String {
+/// The steps as a table, with times relative to the moment when the request was made.
+fn format_trace(report: &RequestTrace) -> String {
     let mut table = Table::new(&[("AFTER", Right), ("NODE", Left), ("STEP", Left), ("", Left)]);
     let start = report
         .steps
@@ -110,7 +112,7 @@ mod tests {
             ],
             ..RequestTrace::default()
         };
-        let shown = text(&report);
+        let shown = format_trace(&report);
         let lines: Vec<&str> = shown.lines().collect();
         assert_eq!(lines[0], "request 0000000000000001-7");
         assert_eq!(

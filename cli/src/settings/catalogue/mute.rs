@@ -4,7 +4,7 @@ use zmesh_node::findings::catalogue::KINDS;
 use zmesh_node::findings::{Mute, MuteError};
 
 use super::{Given, LOGGING, Refusal, Setting, Shown};
-use crate::settings::nearest;
+use crate::settings::most_similar;
 
 /// Each entry has a series in the metrics.
 const MAX_MUTES: usize = 200;
@@ -24,7 +24,7 @@ fn read(given: &Given) -> Result<Vec<String>, Refusal> {
     let entries = match given {
         // In a list, a subject can contain commas.
         Given::List(all) => Some(all.clone()),
-        _ => given.each(),
+        _ => given.split_list(),
     };
     let entries = entries.filter(|it| it.len() <= MAX_MUTES).ok_or_else(|| {
         format!("must be a list of at most {MAX_MUTES} texts, such as [\"queue_paused:reports\"]")
@@ -33,7 +33,7 @@ fn read(given: &Given) -> Result<Vec<String>, Refusal> {
         Mute::parse(entry).map_err(|error| match &error {
             MuteError::Unknown(name) => {
                 let of_alert = KINDS.iter().find(|it| it.alert.name == name);
-                let similar = || nearest(name, KINDS.iter().map(|it| it.name));
+                let similar = || most_similar(name, KINDS.iter().map(|it| it.name));
                 let best = of_alert.map(|it| it.name).or_else(similar);
                 format!("{error}; the nearest is {}", best.unwrap_or_default())
             }

@@ -37,9 +37,9 @@ const FORM: &str = "must be KEY=VALUE pairs that begin with bind or connect, suc
 pub(in crate::settings) fn read(given: &Given) -> Result<Vec<EndpointSetting>, Refusal> {
     let endpoints = match given {
         Given::Endpoints(endpoints) => endpoints.clone(),
-        Given::Text(text) => of_text(text)?,
+        Given::Text(text) => parse_text(text)?,
         Given::List(all) => {
-            let each: Result<Vec<_>, _> = all.iter().map(|text| of_text(text)).collect();
+            let each: Result<Vec<_>, _> = all.iter().map(|text| parse_text(text)).collect();
             each?.concat()
         }
         _ => return Err(format!("{FORM}, or tables [[{NAME}]]")),
@@ -62,8 +62,8 @@ pub(in crate::settings) fn of_tables(
 
 fn of_table(at: usize, raw: &DeTable<'_>) -> Result<EndpointSetting, RefusalAt> {
     let table = Table::of(NAME, at, raw, &KEYS)?;
-    let bind = table.read("bind", |it| begin(Role::Bind, it))?;
-    let connect = table.read("connect", |it| begin(Role::Connect, it))?;
+    let bind = table.read("bind", |it| new_endpoint(Role::Bind, it))?;
+    let connect = table.read("connect", |it| new_endpoint(Role::Connect, it))?;
     let mut setting = match (bind, connect) {
         (Some(setting), None) | (None, Some(setting)) => setting,
         (None, None) => return Err((at, format!("[[{NAME}]] has no bind or connect: add one"))),
@@ -72,7 +72,7 @@ fn of_table(at: usize, raw: &DeTable<'_>) -> Result<EndpointSetting, RefusalAt> 
     let digits = mode_digits(raw);
     for key in &KEYS[2..] {
         let digits = digits.as_ref().filter(|_| *key == "mode");
-        table.read(key, |it| set(&mut setting, key, digits.unwrap_or(it)))?;
+        table.read(key, |it| set_key(&mut setting, key, digits.unwrap_or(it)))?;
     }
 
     match setting.problem() {
@@ -92,7 +92,8 @@ pub(in crate::settings) fn mode_digits(table: &DeTable<'_>) -> Option<Given> {
     }
 }
 
-fn of_text(text: &str) -> Result<Vec<EndpointSetting>, Refusal> {
+/// Parses `key=value` pairs between commas. Each `bind` or `connect` begins a new endpoint.
+fn parse_text(text: &str) -> Result<Vec<EndpointSetting>, Refusal> {
     let mut endpoints = Vec::new();
     let mut seen = Vec::new();
     for pair in text.split(',').filter(|it| !it.trim().is_empty()) {
@@ -103,19 +104,19 @@ fn of_text(text: &str) -> Result<Vec<EndpointSetting>, Refusal> {
         let named = |refusal| format!("{}: {refusal}", key.escape_debug());
         let mut roles = [Role::Bind, Role::Connect].into_iter();
         if let Some(role) = roles.find(|role| role.name() == key) {
-            endpoints.push(begin(role, &given).map_err(named)?);
+            endpoints.push(new_endpoint(role, &given).map_err(named)?);
             seen.clear();
             continue;
         }
 
         let setting = endpoints.last_mut().ok_or(FORM)?;
         if key == "prefix" || key == "prefixes" {
-            let prefix = prefixes(&Given::List(vec![value.into()])).map_err(named)?;
+            let prefix = parse_prefixes(&Given::List(vec![value.into()])).map_err(named)?;
             setting.endpoint.prefixes.extend(prefix);
         } else if seen.contains(&key) {
             return Err(format!("{} has {key} twice: keep one", setting.endpoint));
         } else {
-            set(setting, key, &given).map_err(named)?;
+            set_key(setting, key, &given).map_err(named)?;
             seen.push(key);
         }
     }
@@ -124,7 +125,7 @@ fn of_text(text: &str) -> Result<Vec<EndpointSetting>, Refusal> {
 }
 
 /// An endpoint that has only its address.
-fn begin(role: Role, address: &Given) -> Result<EndpointSetting, Refusal> {
+fn new_endpoint(role: Role, address: &Given) -> Result<EndpointSetting, Refusal> {
     Ok(EndpointSetting {
         endpoint: Endpoint::new(role, address.text()?.trim().parse()?),
         server_key_file: None,
@@ -134,7 +135,7 @@ fn begin(role: Role, address: &Given) -> Result<EndpointSetting, Refusal> {
 }
 
 /// Sets a key other than `bind` and `connect`.
-fn set(setting: &mut EndpointSetting, key: &str, given: &Given) -> Result<(), Refusal> {
+fn set_key(setting: &mut EndpointSetting, key: &str, given: &Given) -> Result<(), Refusal> {
     let endpoint = &mut setting.endpoint;
     match key {
         "socket" => endpoint.socket = Some(given.choice(&SocketType::ALL)?),
@@ -142,7 +143,7 @@ fn set(setting: &mut EndpointSetting, key: &str, given: &Given) -> Result<(), Re
         "group" => endpoint.group = Some(given.text()?),
         "service" => endpoint.service = Some(given.text()?),
         "queue" => endpoint.queue = Some(given.text()?),
-        "prefixes" => endpoint.prefixes = prefixes(given)?,
+        "prefixes" => endpoint.prefixes = parse_prefixes(given)?,
         "credit" => endpoint.credit = Some(given.number(1..=MAX_ENDPOINT_CREDIT.into())? as u32),
         "errors" => endpoint.errors = given.boolean()?,
         "failover" => endpoint.failover = given.boolean()?,
@@ -164,7 +165,7 @@ fn set(setting: &mut EndpointSetting, key: &str, given: &Given) -> Result<(), Re
 }
 
 /// An empty list reads as "nothing", but would let everything cross.
-fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
+fn parse_prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
     match given {
         Given::List(all) if all.is_empty() || all.iter().any(String::is_empty) => {
             Err("must not be empty: leave the key out to allow everything".into())

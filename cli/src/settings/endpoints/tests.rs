@@ -112,13 +112,13 @@ fn a_mode_is_octal_however_it_is_written() {
 #[test]
 fn the_path_of_a_socket_starts_at_the_folder_of_the_file() {
     let given = Given::Text("bind=ipc://a,bind=ipc:///b,bind=ipc://@c".into());
-    let all = read(&within(given.clone(), Path::new("/etc"))).expect("valid");
+    let all = read(&resolve_paths(given.clone(), Path::new("/etc"))).expect("valid");
     let all: Vec<_> = all
         .iter()
         .map(|it| it.endpoint.address.to_string())
         .collect();
     assert_eq!(all, ["ipc:///etc/a", "ipc:///b", "ipc://@c"]);
-    assert!(read(&within(given, Path::new(&"d".repeat(103)))).is_err());
+    assert!(read(&resolve_paths(given, Path::new(&"d".repeat(103)))).is_err());
 }
 
 #[test]

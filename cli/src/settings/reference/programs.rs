@@ -8,14 +8,14 @@ use crate::settings::{endpoints, tunnels};
 
 pub(super) fn table(name: &str) -> Option<Table> {
     Some(match name {
-        endpoints::NAME => endpoint(),
-        tunnels::NAME => tunnel(),
-        ClientRule::NAME => client(),
+        endpoints::NAME => endpoint_table(),
+        tunnels::NAME => tunnel_table(),
+        ClientRule::NAME => client_table(),
         _ => return None,
     })
 }
 
-fn endpoint() -> Table {
+fn endpoint_table() -> Table {
     let mut keys = vec![
         key(
             "bind",
@@ -104,6 +104,7 @@ fn endpoint_patterns() -> [Key; 7] {
     ]
 }
 
+/// The keys of an endpoint for encryption, login and permissions.
 fn endpoint_security() -> [Key; 5] {
     [
         key(
@@ -144,7 +145,7 @@ fn mode() -> Key {
     )
 }
 
-fn tunnel() -> Table {
+fn tunnel_table() -> Table {
     let keys = vec![
         key(
             "name",
@@ -176,7 +177,7 @@ fn tunnel() -> Table {
     }
 }
 
-fn client() -> Table {
+fn client_table() -> Table {
     let right = |name, meaning| key(name, "see `unlisted-rights`", meaning);
     let keys = vec![
         key(

@@ -12,15 +12,15 @@ use crate::settings::{editions, rules, topics, units};
 
 pub(super) fn table(name: &str) -> Option<Table> {
     Some(match name {
-        topics::NAME => topic(),
-        rules::NAME => subscriber_queue(),
-        ServiceRule::NAME => service(),
-        WorkQueueRule::NAME => work_queue(),
+        topics::NAME => topic_table(),
+        rules::NAME => subscriber_queue_table(),
+        ServiceRule::NAME => service_table(),
+        WorkQueueRule::NAME => work_queue_table(),
         _ => return None,
     })
 }
 
-fn topic() -> Table {
+fn topic_table() -> Table {
     let rule = TopicRule::new("");
     let keys = vec![
         key(
@@ -78,7 +78,7 @@ fn topic() -> Table {
     }
 }
 
-fn subscriber_queue() -> Table {
+fn subscriber_queue_table() -> Table {
     let keys = vec![
         key(
             "prefix",
@@ -111,7 +111,7 @@ fn subscriber_queue() -> Table {
     }
 }
 
-fn service() -> Table {
+fn service_table() -> Table {
     let rule = ServiceRule::named("");
     let keys = vec![
         key("name", "", "Exact name of the service."),
@@ -177,7 +177,7 @@ fn service() -> Table {
     }
 }
 
-fn work_queue() -> Table {
+fn work_queue_table() -> Table {
     let rule = WorkQueueRule::named("");
     let limits = Limits::default();
     let bytes = rule.bytes.unwrap_or(limits.queue_bytes);
@@ -233,7 +233,7 @@ fn work_queue() -> Table {
     ];
 
     let subjects = WorkQueueRule::SUBJECTS.len();
-    keys.splice(subjects..subjects, retries(&rule));
+    keys.splice(subjects..subjects, retry_keys(&rule));
     Table {
         title: "Work queues",
         in_file: &["name = \"thumbs\"", "time = \"2m\"", "attempts = 3"],
@@ -247,7 +247,7 @@ fn work_queue() -> Table {
 }
 
 /// The keys for tasks that fail.
-fn retries(rule: &WorkQueueRule) -> [Key; 6] {
+fn retry_keys(rule: &WorkQueueRule) -> [Key; 6] {
     let usual = time(MAX_RETRY_DELAY);
     let longest = time(MAX_TASK_TIME);
     [

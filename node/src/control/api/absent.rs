@@ -22,6 +22,7 @@ pub(super) struct Absent {
 }
 
 impl Absent {
+    /// Examines the dead and unreachable members, and whether data may be missing without them.
     pub(super) fn judge(view: &View, core: &Core) -> Self {
         let members = view
             .membership

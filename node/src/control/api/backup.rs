@@ -121,6 +121,7 @@ pub(super) async fn plan_here(
     Ok(Json(own_plan(&shared, query.partial).await?).into_response())
 }
 
+/// This node's entry in the plan of a backup. `None` while its members or its data are not settled.
 async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::BackupNode>, Stopping> {
     let view = Arc::clone(&shared.view.borrow());
     let live = view

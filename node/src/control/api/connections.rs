@@ -96,7 +96,7 @@ pub(super) fn find_connection(driver: &Driver, id: ClientId) -> Option<report::C
 
 /// For how long the oldest message in a subscriber's queue has waited. The messages of a passive
 /// subscriber wait on purpose, until another node has delivered them.
-fn lag(stats: &ClientStats, now: Time) -> Option<Time> {
+fn subscriber_lag(stats: &ClientStats, now: Time) -> Option<Time> {
     let is_passive = stats.name.as_ref().is_some_and(|(_, delivers)| !delivers);
     if is_passive {
         return None;
@@ -112,7 +112,7 @@ pub(in crate::control) fn longest_lag(driver: &Driver) -> Time {
     let stats = |id: &ClientId| driver.read(|core| core.router().client_stats(*id));
     clients
         .keys()
-        .filter_map(|id| lag(&stats(id)?, now))
+        .filter_map(|id| subscriber_lag(&stats(id)?, now))
         .max()
         .unwrap_or_default()
 }
@@ -129,7 +129,7 @@ pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
         let is_overflowing =
             stats.full_since.is_some() || drops.max().as_ref().is_some_and(is_recent);
         let is_stuck = info.connection.borrow().stuck_since().is_some();
-        let lag = lag(&stats, now).unwrap_or_default();
+        let lag = subscriber_lag(&stats, now).unwrap_or_default();
         let is_late = lag.as_secs_f64() >= report::Connection::LATE_SECONDS;
         (is_overflowing || is_stuck || is_late).then(|| describe(driver, *id, info, &stats))
     });
@@ -175,6 +175,7 @@ impl Names {
     }
 }
 
+/// Builds the report of one client connection from the driver's and the core's state.
 fn describe(
     driver: &Driver,
     id: ClientId,
@@ -236,8 +237,8 @@ fn describe(
         queue_policy: lanes.first().map_or("", |lane| lane.policy.name()).into(),
         full_for_seconds: ago(stats.full_since),
         stuck_for_seconds: ago(info.connection.borrow().stuck_since()),
-        oldest_seconds: lag(stats, now).map(|it| it.as_secs_f64()),
-        queue: lanes.iter().map(|lane| part(lane, now)).collect(),
+        oldest_seconds: subscriber_lag(stats, now).map(|it| it.as_secs_f64()),
+        queue: lanes.iter().map(|lane| describe_lane(lane, now)).collect(),
         unwritten_messages: unwritten.messages,
         unwritten_bytes: unwritten.bytes,
         undone_bytes: stats.undone_bytes as u64,
@@ -270,7 +271,7 @@ fn dropped_by_reason(lanes: &[LaneStats]) -> BTreeMap<String, u64> {
     by_reason
 }
 
-fn part(lane: &LaneStats, now: Time) -> report::QueuePart {
+fn describe_lane(lane: &LaneStats, now: Time) -> report::QueuePart {
     let ago = |at: Option<Time>| at.map(|at| now.saturating_sub(at).as_secs_f64());
     report::QueuePart {
         prefix: text::of(&lane.prefix),

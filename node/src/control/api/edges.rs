@@ -88,6 +88,7 @@ pub(in crate::control) async fn fetch_values(
     Ok(next.run(request).await)
 }
 
+/// Copies the state of the edges, and of the uplink if there is one, to the metrics.
 pub(in crate::control) fn copy_metrics(metrics: &Metrics, report: &Edges, members: &[Member]) {
     let Edges {
         online,

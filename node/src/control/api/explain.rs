@@ -41,7 +41,12 @@ pub(super) async fn explain_here(
     State(shared): SharedState,
     Query(query): Query<TopicQuery>,
 ) -> Answer {
-    Ok(Json(here(&shared, query.topic).await.ok_or(Stopping)?).into_response())
+    Ok(Json(
+        explain_locally(&shared, query.topic)
+            .await
+            .ok_or(Stopping)?,
+    )
+    .into_response())
 }
 
 /// Explains the topic with the knowledge of all nodes.
@@ -66,7 +71,7 @@ pub(super) async fn explain(State(shared): SharedState, Query(query): Query<Topi
     let successors = names.collect();
     let path = with_query("/api/v1/explain-here", &[("topic", &topic)]);
     let others = ask_all(shared.others(), Method::GET, path);
-    let (own, others) = tokio::join!(here(&shared, topic.clone()), others);
+    let (own, others) = tokio::join!(explain_locally(&shared, topic.clone()), others);
     let own = own.ok_or(Stopping)?;
     let others = others.into_iter().map(|(name, answer)| {
         answer.unwrap_or_else(|error| {
@@ -103,7 +108,8 @@ pub(super) async fn explain(State(shared): SharedState, Query(query): Query<Topi
     .into_response())
 }
 
-async fn here(shared: &Shared, topic: String) -> Option<NodeExplanation> {
+/// What this node knows about a topic. `None` if the data thread has ended.
+async fn explain_locally(shared: &Shared, topic: String) -> Option<NodeExplanation> {
     let topic = text::bytes(&topic);
     let partition = Partition::of_topic(&topic);
     let reply = shared.data.ask(move |driver| {

@@ -102,6 +102,7 @@ pub(super) async fn forget_here(
     Ok(Json(forget_at(&shared, &query.name).await?).into_response())
 }
 
+/// What this node knows about the member that is to be forgotten.
 async fn knowledge_at(shared: &Shared, name: &str) -> Result<Knowledge, Stopping> {
     let view = Arc::clone(&shared.view.borrow());
     let name = name.to_string();
@@ -155,12 +156,15 @@ async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
             .iter()
             .all(|it| it.member.name != name)
     };
-    confirm(shared, is_unlisted).await
+    wait_until_persisted(shared, is_unlisted).await
 }
 
 /// Waits until the operator's decisions are on disk, and `is_done` holds. Returns `false` if that
 /// takes too long.
-pub(super) async fn confirm(shared: &Shared, is_done: impl Fn() -> bool) -> Result<bool, Stopping> {
+pub(super) async fn wait_until_persisted(
+    shared: &Shared,
+    is_done: impl Fn() -> bool,
+) -> Result<bool, Stopping> {
     let start = Instant::now();
     while start.elapsed() < CONFIRM_TIMEOUT {
         let is_syncing = |driver: &Driver| driver.read(|core| core.is_forgetting());

@@ -158,6 +158,7 @@ pub(in crate::control) async fn events(State(shared): SharedState) -> Json<repor
     })
 }
 
+/// This node's part of the report about the mesh. `None` if the data thread has ended.
 pub(in crate::control) async fn own_overview(shared: &Shared) -> Option<report::Overview> {
     let snapshot = shared.data.ask(Snapshot::at).await?;
     let view = Arc::clone(&shared.view.borrow());
@@ -262,6 +263,8 @@ pub(in crate::control) async fn latest(shared: &Shared) -> Option<Arc<Gathered>>
     recent.back().cloned()
 }
 
+/// Asks all living members for their overviews, and merges them. A member that does not answer is
+/// listed with its error.
 async fn gather(shared: &Shared) -> Option<report::Mesh> {
     let others = ask_all(
         shared.living_others(),

@@ -16,7 +16,7 @@ use zmesh_core::mesh::Coverage;
 use zmesh_core::pubsub::READ_TICK;
 
 use super::backup::MAX_BYTES;
-use super::forget::confirm;
+use super::forget::wait_until_persisted;
 use super::remote::ask_all;
 use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
@@ -132,7 +132,7 @@ async fn accept_at(shared: &Shared) -> Result<report::AcceptedLoss, Stopping> {
             "an operator has accepted the loss of absent members' data"
         );
     }
-    let is_confirmed = confirm(shared, || true).await?;
+    let is_confirmed = wait_until_persisted(shared, || true).await?;
     let silent = if is_confirmed {
         Vec::new()
     } else {

@@ -63,22 +63,22 @@ struct DeletedGroup {
 
 /// Stops the deliveries of a queue.
 pub(super) async fn pause(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
-    operate(&shared, &query, "pause").await
+    apply_at_all_nodes(&shared, &query, "pause").await
 }
 
 /// Ends the pause of a queue.
 pub(super) async fn resume(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
-    operate(&shared, &query, "resume").await
+    apply_at_all_nodes(&shared, &query, "resume").await
 }
 
 /// Removes the waiting tasks of a queue.
 pub(super) async fn purge(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
-    operate(&shared, &query, "purge").await
+    apply_at_all_nodes(&shared, &query, "purge").await
 }
 
 /// Removes a queue with all its tasks.
 pub(super) async fn delete(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
-    operate(&shared, &query, "delete").await
+    apply_at_all_nodes(&shared, &query, "delete").await
 }
 
 /// Gives one dead letter or failed task to workers again.
@@ -86,12 +86,12 @@ pub(super) async fn retry_one(
     State(shared): SharedState,
     Query(query): Query<TaskQuery>,
 ) -> Answer {
-    operate(&shared, &query, "retry").await
+    apply_at_all_nodes(&shared, &query, "retry").await
 }
 
 /// Removes one dead letter.
 pub(super) async fn discard(State(shared): SharedState, Query(query): Query<TaskQuery>) -> Answer {
-    operate(&shared, &query, "discard").await
+    apply_at_all_nodes(&shared, &query, "discard").await
 }
 
 /// Applies an operation at this node, on behalf of the node that received the operator's request.
@@ -111,7 +111,7 @@ pub(super) async fn operate_here(
 /// Applies an operation at all nodes, until each has completed it. Any node may hold tasks of a
 /// moving queue, or the replica of a dead owner. These tasks can reach the owner just after it has
 /// applied the operation, so two rounds in a row must be complete, with the same owner.
-async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
+async fn apply_at_all_nodes(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     let operation = match query.operation(action) {
         Ok(operation) => operation,
         Err(text) => return Ok((StatusCode::BAD_REQUEST, text).into_response()),
@@ -158,7 +158,7 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
 
         // A second round would retry the task again, if it has failed meanwhile.
         if matches!(operation, Operation::Retry(_)) && tasks > 0 && incomplete.is_empty() {
-            return Ok(completed(&query.queue, operation, tasks, exists));
+            return Ok(completed_response(&query.queue, operation, tasks, exists));
         }
 
         has_existed |= exists;
@@ -167,7 +167,7 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         confirmed_owner = if incomplete.is_empty() { owner } else { None };
         if confirmed_owner.is_some() {
             if confirmed_owner == previous_owner {
-                return Ok(completed(&query.queue, operation, tasks, exists));
+                return Ok(completed_response(&query.queue, operation, tasks, exists));
             }
             continue;
         }
@@ -206,7 +206,7 @@ async fn await_change(
     }
 }
 
-fn completed(queue: &str, operation: Operation, tasks: u64, exists: bool) -> Response {
+fn completed_response(queue: &str, operation: Operation, tasks: u64, exists: bool) -> Response {
     let paused = match operation {
         Operation::Pause(_) => true,
         Operation::Resume(_) => false,

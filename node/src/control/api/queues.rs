@@ -19,7 +19,7 @@ use zmesh_core::text;
 
 use super::remote::ask_all;
 use super::search::Filter;
-use super::services::{name_in, staff};
+use super::services::{name_in, worker_totals};
 use super::{Answer, SharedState, Stopping};
 use crate::control::Shared;
 use crate::driver::Driver;
@@ -33,7 +33,7 @@ pub(super) async fn queues_here(
     State(shared): SharedState,
     Query(filter): Query<Filter>,
 ) -> Answer {
-    Ok(Json(here(&shared, &filter).await.ok_or(Stopping)?).into_response())
+    Ok(Json(local_queues(&shared, &filter).await.ok_or(Stopping)?).into_response())
 }
 
 /// Lists the queues of all nodes.
@@ -48,7 +48,7 @@ pub(in crate::control) async fn gather(
 ) -> Result<report::Queues, Stopping> {
     let path = filter.at("/api/v1/queues-here");
     let others = ask_all(shared.others(), Method::GET, path);
-    let (own, others) = tokio::join!(here(shared, filter), others);
+    let (own, others) = tokio::join!(local_queues(shared, filter), others);
     let mut all = own.ok_or(Stopping)?;
     for (name, answer) in others {
         match answer {
@@ -82,7 +82,8 @@ pub(in crate::control) async fn gather(
     Ok(all)
 }
 
-async fn here(shared: &Shared, filter: &Filter) -> Option<report::Queues> {
+/// This node's queues that match the filter, at most `LISTED`.
+async fn local_queues(shared: &Shared, filter: &Filter) -> Option<report::Queues> {
     let name = filter.name.as_deref().map(text::bytes);
     let searched = if filter.is_empty() {
         LISTED
@@ -168,7 +169,7 @@ pub(in crate::control) fn describe(
         blocked_topic: queue.blocked.as_ref().map(describe_blocked),
         failing_task: queue.failing_task.as_ref().map(describe_failing),
         moving_away: queue.is_moving_away,
-        staff: staff(&workers),
+        staff: worker_totals(&workers),
         workers,
     }
 }

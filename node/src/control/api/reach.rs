@@ -41,7 +41,14 @@ pub(super) async fn reach(State(shared): SharedState) -> Response {
             let address = address.clone();
             let permits = Arc::clone(&permits);
             let timeout = TIMEOUT + travel_time(known);
-            attempts.spawn(attempt(peer, port, address, keys.clone(), permits, timeout));
+            attempts.spawn(try_address(
+                peer,
+                port,
+                address,
+                keys.clone(),
+                permits,
+                timeout,
+            ));
         }
     }
 
@@ -51,7 +58,7 @@ pub(super) async fn reach(State(shared): SharedState) -> Response {
     Json(Reach { node, attempts }).into_response()
 }
 
-async fn attempt(
+async fn try_address(
     peer: String,
     port: &str,
     address: String,
@@ -64,7 +71,7 @@ async fn attempt(
     let outcome = tokio::time::timeout(timeout, async {
         let _permit = permits.acquire_owned().await;
         has_permit = true;
-        greet(port, &address, keys).await
+        check_greeting(port, &address, keys).await
     });
     let error = match outcome.await {
         Ok(Ok(())) => None,
@@ -86,7 +93,7 @@ async fn attempt(
 }
 
 /// Checks that a zmesh node answers at an address.
-async fn greet(port: &str, address: &str, keys: Option<Keys>) -> Result<(), String> {
+async fn check_greeting(port: &str, address: &str, keys: Option<Keys>) -> Result<(), String> {
     if port == "client" {
         let (status, _) = ask(address, None, Method::GET, "/livez", Duration::MAX).await?;
         return if status.is_success() {

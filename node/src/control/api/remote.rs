@@ -257,6 +257,8 @@ async fn with_timeout(
 type Reply = (StatusCode, Vec<u8>);
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
+/// Sends one HTTP request on a new connection, and reads an answer of at most `max_bytes`. It has
+/// no timeout of its own.
 async fn exchange(
     address: &str,
     other: Option<&RemoteNode>,

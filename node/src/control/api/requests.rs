@@ -33,7 +33,7 @@ pub(super) async fn request_here(
     let Some(id) = RequestId::parse(query.id.as_bytes()) else {
         return Ok(no_id());
     };
-    let steps = here(&shared, id).await.ok_or(Stopping)?;
+    let steps = local_steps(&shared, id).await.ok_or(Stopping)?;
     Ok(Json(steps).into_response())
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn request(State(shared): SharedState, Query(query): Query<IdQu
 
     let path = with_query("/api/v1/request-here", &[("id", &query.id)]);
     let others = ask_all::<report::RequestTrace>(shared.others(), Method::GET, path);
-    let (own, others) = tokio::join!(here(&shared, id), others);
+    let (own, others) = tokio::join!(local_steps(&shared, id), others);
     let mut all = own.ok_or(Stopping)?;
     for (name, answer) in others {
         match answer {
@@ -69,7 +69,8 @@ fn no_id() -> Response {
     (StatusCode::BAD_REQUEST, text).into_response()
 }
 
-async fn here(shared: &Shared, id: RequestId) -> Option<report::RequestTrace> {
+/// The steps of a request that this node remembers, with wall-clock times.
+async fn local_steps(shared: &Shared, id: RequestId) -> Option<report::RequestTrace> {
     let ask = move |driver: &Driver| {
         (
             driver.now(),

@@ -101,6 +101,8 @@ pub(super) trait Listed: Serialize + Sized + 'static {
     }
 }
 
+/// Answers with one page of the mesh's queues, services or clients, or with 503 if too many
+/// searches are running.
 pub(super) async fn search(
     State(shared): SharedState,
     Query(filter): Query<Filter>,
@@ -124,14 +126,17 @@ pub(super) async fn search(
             query.page(&filter, all.services, all.silent, &mesh.findings)
         }
         Kind::Clients => {
-            let (all, silent) = clients(&shared, &filter).await?;
+            let (all, silent) = gather_clients(&shared, &filter).await?;
             query.page(&filter, all, silent, &[])
         }
     })
 }
 
 /// The clients of the nodes that can have a match, and the nodes that have not answered.
-async fn clients(shared: &Shared, filter: &Filter) -> Result<(Vec<Client>, Vec<String>), Stopping> {
+async fn gather_clients(
+    shared: &Shared,
+    filter: &Filter,
+) -> Result<(Vec<Client>, Vec<String>), Stopping> {
     let mut others = shared.living_others();
     others.retain(|other| filter.node.as_ref().is_none_or(|it| *it == other.name));
     let others = ask_all::<report::Connections>(others, Method::GET, "/api/v1/connections".into());
@@ -157,16 +162,16 @@ async fn clients(shared: &Shared, filter: &Filter) -> Result<(Vec<Client>, Vec<S
 
 impl Filter {
     pub(super) fn is_empty(&self) -> bool {
-        self.pairs().is_empty()
+        self.query_pairs().is_empty()
     }
 
     /// A path with this filter, for another node. `node` is left out, because it would make that
     /// node forward the request.
     pub(super) fn at(&self, path: &str) -> String {
-        with_query(path, &self.pairs())
+        with_query(path, &self.query_pairs())
     }
 
-    fn pairs(&self) -> Vec<(&str, &String)> {
+    fn query_pairs(&self) -> Vec<(&str, &String)> {
         let all = [
             ("text", &self.text),
             ("name", &self.name),
@@ -177,6 +182,7 @@ impl Filter {
             .collect()
     }
 
+    /// Whether the item meets all criteria that are set. Only `text` ignores case.
     pub(super) fn matches(&self, item: &impl Listed) -> bool {
         let has_text = |text: &str| {
             let text = text.to_lowercase();
@@ -196,6 +202,8 @@ impl Filter {
 }
 
 impl PageQuery {
+    /// Filters and sorts the items, and answers with the requested page. By default, the most
+    /// urgent come first.
     fn page<T: Listed>(
         &self,
         filter: &Filter,

@@ -28,7 +28,7 @@ const NODES_NAMED: usize = 20;
 
 /// Lists the services that this node owns.
 pub(super) async fn services_here(State(shared): SharedState) -> Answer {
-    Ok(Json(here(&shared).await.ok_or(Stopping)?).into_response())
+    Ok(Json(local_services(&shared).await.ok_or(Stopping)?).into_response())
 }
 
 /// Lists the services of all nodes.
@@ -36,10 +36,11 @@ pub(super) async fn services(State(shared): SharedState) -> Answer {
     Ok(Json(gather(&shared).await?).into_response())
 }
 
+/// Collects the services of all nodes, and names the nodes that did not answer.
 pub(super) async fn gather(shared: &Shared) -> Result<report::Services, Stopping> {
     let path = "/api/v1/services-here".into();
     let others = ask_all(shared.others(), Method::GET, path);
-    let (own, others) = tokio::join!(here(shared), others);
+    let (own, others) = tokio::join!(local_services(shared), others);
     let mut all = own.ok_or(Stopping)?;
     for (name, answer) in others {
         match answer {
@@ -53,11 +54,11 @@ pub(super) async fn gather(shared: &Shared) -> Result<report::Services, Stopping
         }
     }
 
-    all.services = join(all.services, std::mem::take(&mut all.asked));
+    all.services = merge_outcomes(all.services, std::mem::take(&mut all.asked));
     Ok(all)
 }
 
-async fn here(shared: &Shared) -> Option<report::Services> {
+async fn local_services(shared: &Shared) -> Option<report::Services> {
     let ask = |driver: &Driver| {
         let now = driver.now();
         let services = |it: &Services| (it.list(LISTED), it.asked(LISTED, now));
@@ -97,7 +98,7 @@ pub(super) fn describe(
         name: text::of(&service.name),
         owner: owner.into(),
         waiting: service.waiting as u64,
-        staff: staff(&workers),
+        staff: worker_totals(&workers),
         workers,
         ..report::Service::default()
     }
@@ -131,7 +132,7 @@ pub(in crate::control) fn name_in(names: &HashMap<u64, &str>, node: Instance) ->
 }
 
 /// Totals of all workers.
-pub(super) fn staff(workers: &[report::Worker]) -> report::WorkerTotals {
+pub(super) fn worker_totals(workers: &[report::Worker]) -> report::WorkerTotals {
     let mut at: BTreeMap<String, u64> = BTreeMap::new();
     for worker in workers {
         *at.entry(worker.node.clone()).or_default() += 1;
@@ -155,7 +156,7 @@ pub(super) fn staff(workers: &[report::Worker]) -> report::WorkerTotals {
 
 /// Combines the owners' data with the outcomes of requests at all nodes, sorted by name. A service
 /// without workers is known only to the nodes of its requesters.
-pub(super) fn join(
+pub(super) fn merge_outcomes(
     services: Vec<report::Service>,
     asked: Vec<report::Asked>,
 ) -> Vec<report::Service> {
@@ -209,7 +210,7 @@ mod tests {
             asked("typo", 0, 2),
             asked("risk", 7, 1),
         ];
-        let all = join(vec![served], counts);
+        let all = merge_outcomes(vec![served], counts);
         let totals: Vec<(&str, u64, u64, u64)> = all
             .iter()
             .map(|it| {
@@ -233,7 +234,7 @@ mod tests {
             ..report::Worker::default()
         };
         let workers: Vec<report::Worker> = (0..100).chain([99, 99]).map(worker).collect();
-        let staff = staff(&workers);
+        let staff = worker_totals(&workers);
         assert_eq!(
             (staff.workers, staff.credit, staff.outstanding),
             (102, 1020, 102)

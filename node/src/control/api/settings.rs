@@ -50,6 +50,7 @@ struct Applied<R> {
     origins: Option<KeyOrigins>,
 }
 
+/// Answers with the settings that this node applies to a queue or a service.
 pub(super) async fn effective(
     State(shared): SharedState,
     Query(query): Query<SettingsQuery>,
@@ -107,8 +108,8 @@ impl AppliedRules {
         let work_queues = config.work_queue_rules.iter().map(|it| (&it.name, it));
         Self {
             edition: config.edition,
-            services: index(services, &origins.services, ServiceRule::named("")),
-            work_queues: index(work_queues, &origins.work_queues, WorkQueueRule::named("")),
+            services: index_rules(services, &origins.services, ServiceRule::named("")),
+            work_queues: index_rules(work_queues, &origins.work_queues, WorkQueueRule::named("")),
         }
     }
 
@@ -155,7 +156,7 @@ impl<R> Applied<R> {
     }
 }
 
-fn index<'a, R: Clone + 'a>(
+fn index_rules<'a, R: Clone + 'a>(
     rules: impl Iterator<Item = (&'a String, &'a R)>,
     origins: &BTreeMap<String, KeyOrigins>,
     default: R,
@@ -177,28 +178,29 @@ fn index<'a, R: Clone + 'a>(
 fn service_values(rule: &ServiceRule) -> Values {
     let max_deadline = rule.max_deadline.unwrap_or(rule.deadline);
     vec![
-        ("deadline", time(rule.deadline)),
-        ("max-deadline", time(max_deadline)),
+        ("deadline", format_duration(rule.deadline)),
+        ("max-deadline", format_duration(max_deadline)),
         ("in-flight", rule.in_flight.to_string()),
         ("idempotent", rule.idempotent.to_string()),
         ("breaker", rule.breaker.to_string()),
     ]
 }
 
+/// The values of a queue's rule as text, with the defaults filled in.
 fn queue_values(rule: &WorkQueueRule, is_group: bool) -> Values {
     let jobs = &rule.jobs;
     let limits = Limits::default();
-    let optional = |it: Option<Duration>| it.map_or("none".into(), time);
+    let optional = |it: Option<Duration>| it.map_or("none".into(), format_duration);
     let retry_delay = jobs.retry_delay.unwrap_or(RETRY_DELAY);
     let size = rule.bytes.unwrap_or(limits.queue_bytes);
     let mut values = vec![
-        ("time", time(rule.time)),
+        ("time", format_duration(rule.time)),
         ("time-limit", optional(jobs.time_limit)),
         ("attempts", rule.attempts.to_string()),
-        ("retry-delay", time(retry_delay)),
-        ("max-retry-delay", time(jobs.longest_delay())),
-        ("outage", time(rule.max_outage())),
-        ("warn-after", time(rule.warn_after())),
+        ("retry-delay", format_duration(retry_delay)),
+        ("max-retry-delay", format_duration(jobs.longest_delay())),
+        ("outage", format_duration(rule.max_outage())),
+        ("warn-after", format_duration(rule.warn_after())),
         ("max-age", optional(jobs.max_age)),
         (
             "tasks",
@@ -207,14 +209,14 @@ fn queue_values(rule: &WorkQueueRule, is_group: bool) -> Values {
         ("size", units::show_size(size as u64)),
     ];
     if is_group {
-        let absence = |has_credit| time(rule.absence_for(has_credit).unwrap_or(ABSENCE));
+        let absence = |has_credit| format_duration(rule.absence_for(has_credit).unwrap_or(ABSENCE));
         values.push(("absence", absence(true)));
         values.push((ABSENCE_WITHOUT_ACKS, absence(false)));
     }
     values
 }
 
-fn time(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     const DAY_MS: u128 = 24 * 3600 * 1000;
     match time.as_millis() {
         0 => "0s".into(),

@@ -38,6 +38,8 @@ struct Summary<'a> {
     read_only: bool,
 }
 
+/// Answers with the mesh's report for the console, with shortened lists. The events are left out if
+/// the client already has them.
 pub(super) async fn summary(
     State(shared): SharedState,
     Query(query): Query<SummaryQuery>,

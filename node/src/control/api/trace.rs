@@ -123,12 +123,12 @@ async fn hops_here(shared: &Shared, id: u64) -> Option<Vec<report::Hop>> {
     let view = Arc::clone(&shared.view.borrow());
     let hops = hops.into_iter();
     Some(
-        hops.map(|(hop, at)| describe(&shared.name, &view, hop, at))
+        hops.map(|(hop, at)| describe_hop(&shared.name, &view, hop, at))
             .collect(),
     )
 }
 
-fn describe(node: &str, view: &View, hop: Hop, at: SystemTime) -> report::Hop {
+fn describe_hop(node: &str, view: &View, hop: Hop, at: SystemTime) -> report::Hop {
     let names = view.names();
     let name = |instance: &Instance| {
         let known = names.get(&instance.0).map(|name| (*name).to_string());

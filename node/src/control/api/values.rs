@@ -25,7 +25,7 @@ use super::{Answer, SharedState, Stopping};
 use crate::auth::Grant;
 use crate::control::Shared;
 use crate::control::server::connection::Connection;
-use crate::control::web::{LARGE_ANSWER_BYTES, deny};
+use crate::control::web::{LARGE_ANSWER_BYTES, record_denial};
 use crate::driver::Driver;
 use crate::report::current as report;
 use crate::settings::Right;
@@ -72,7 +72,7 @@ pub(super) async fn values_here(
     Query(query): Query<ValueQuery>,
 ) -> Answer {
     let bytes = query.bytes.unwrap_or(usize::MAX);
-    let (page, partitions) = here(&shared, &client, &query, bytes).await?;
+    let (page, partitions) = local_values(&shared, &client, &query, bytes).await?;
     Ok(match query.bytes {
         Some(_) => page.for_node(partitions).into_response(),
         None => (JSON, page.for_older_node(&partitions)).into_response(),
@@ -92,7 +92,7 @@ pub(super) async fn values(
     if rule.as_ref().is_some_and(|it| !it.allows(right, &prefix)) {
         let text = format!(
             "denied: {}\n",
-            deny(&shared, client.peer, rule.as_deref(), &prefix).await
+            record_denial(&shared, client.peer, rule.as_deref(), &prefix).await
         );
         return Ok((StatusCode::FORBIDDEN, text).into_response());
     }
@@ -210,7 +210,7 @@ async fn read(
     loop {
         let others = shared.others();
         let answers = join_all(others.iter().map(|it| it.get(&path))).await;
-        let (own, partitions) = here(shared, client, query, share).await?;
+        let (own, partitions) = local_values(shared, client, query, share).await?;
         let mut pages = vec![own];
         let mut silent = Vec::new();
         let mut moving = PartitionSet::all();
@@ -242,7 +242,7 @@ async fn read(
 }
 
 /// The values at this node, and the partitions whose current values it has.
-async fn here(
+async fn local_values(
     shared: &Shared,
     client: &Connection,
     query: &ValueQuery,

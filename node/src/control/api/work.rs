@@ -8,7 +8,7 @@ use zmesh_core::services::{self, AskedStats, ServiceStats};
 use zmesh_core::stats::Times;
 
 use super::queues::describe as describe_queue;
-use super::services::{by_code, describe as describe_service, describe_asked, join};
+use super::services::{by_code, describe as describe_service, describe_asked, merge_outcomes};
 use crate::driver::Driver;
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -30,6 +30,7 @@ pub(super) struct WorkSnapshot {
 }
 
 impl WorkSnapshot {
+    /// Reads the totals of requests and tasks, and the busiest services and queues.
     pub(super) fn at(driver: &Driver) -> Self {
         let now = driver.now();
         driver.read(|core| {
@@ -51,8 +52,8 @@ impl WorkSnapshot {
         let names = view.names();
         let services = self.services.into_iter();
         let queues = self.queues.into_iter();
-        overview.requests = requests(&self.requests);
-        overview.tasks = tasks(&self.tasks);
+        overview.requests = describe_requests(&self.requests);
+        overview.tasks = describe_tasks(&self.tasks);
         overview.tasks_bytes = self.tasks.open_bytes as u64;
         overview.tasks_limit_bytes = Some(self.tasks.limit_bytes as u64);
         overview.services = services
@@ -84,7 +85,7 @@ pub(super) fn latency(times: &Times) -> report::Latency {
     }
 }
 
-fn requests(stats: &services::Stats) -> report::Requests {
+fn describe_requests(stats: &services::Stats) -> report::Requests {
     report::Requests {
         answered: latency(&stats.answered),
         failed_total: by_code(&stats.failed),
@@ -95,7 +96,7 @@ fn requests(stats: &services::Stats) -> report::Requests {
     }
 }
 
-fn tasks(stats: &queues::Stats) -> report::Tasks {
+fn describe_tasks(stats: &queues::Stats) -> report::Tasks {
     report::Tasks {
         pushed_total: stats.taken,
         untaken: stats.uncommitted as u64,
@@ -128,7 +129,7 @@ impl MeshWork {
 
     /// The busiest services and queues, sorted by name.
     pub(super) fn into_lists(self) -> (Vec<report::Service>, Vec<report::Queue>) {
-        let mut services = join(self.services, self.asked);
+        let mut services = merge_outcomes(self.services, self.asked);
         services.sort_by_key(|service| {
             let failed = service.failed_total.values().sum::<u64>();
             let in_flight = service.waiting + service.staff.outstanding;

@@ -36,6 +36,7 @@ struct Link<'a> {
     sent_bytes: u64,
 }
 
+/// Copies the totals of the links, and the series of the selected peers.
 pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
     let metrics = &shared.metrics;
     let up = snapshot.peers.iter().filter(|peer| peer.up).count();
@@ -77,7 +78,7 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
             sent_bytes: peer.bytes,
         });
     }
-    let chosen = choose(&links);
+    let chosen = select_reported_peers(&links);
     let is_shown = |name: &str| chosen.as_ref().is_none_or(|it| it.contains(name));
 
     for (name, total) in totals.iter().filter(|(name, _)| is_shown(name)) {
@@ -100,7 +101,7 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
 
 /// The peers with the worst links, followed by those with the busiest links. `None` stands for all
 /// peers.
-fn choose<'a>(links: &[Link<'a>]) -> Option<BTreeSet<&'a str>> {
+fn select_reported_peers<'a>(links: &[Link<'a>]) -> Option<BTreeSet<&'a str>> {
     let peers: BTreeSet<_> = links.iter().map(|it| it.name).collect();
     if peers.len() < ALL_SHOWN_UP_TO {
         return None;
@@ -137,7 +138,7 @@ mod tests {
                 ..Link::default()
             })
             .collect();
-        assert_eq!(choose(&links[..49]), None);
+        assert_eq!(select_reported_peers(&links[..49]), None);
 
         links[49].is_down = true;
         links[48].is_relayed = true;
@@ -150,6 +151,6 @@ mod tests {
         links[44].round_trip = Some(Duration::from_millis(30));
         links[44].sent_bytes = 50_000;
         let expected = ["10", "11", "12", "13", "53", "55", "56", "57", "58", "59"];
-        assert_eq!(choose(&links), Some(expected.into()));
+        assert_eq!(select_reported_peers(&links), Some(expected.into()));
     }
 }

@@ -9,6 +9,7 @@ use crate::control::api::state_name;
 use crate::gossip::view::View;
 use crate::metrics::{self as catalogue, Metrics};
 
+/// Copies the view, this node's share of the ring, and the number of members in each state.
 pub(super) fn copy_view(metrics: &Metrics, view: &View, shared: &Shared) {
     metrics.set(
         &catalogue::VIEW_HASH,
@@ -42,6 +43,7 @@ pub(super) fn copy_view(metrics: &Metrics, view: &View, shared: &Shared) {
     }
 }
 
+/// Copies the counters of failure detection and of gossip packets.
 pub(super) fn copy_gossip(metrics: &Metrics, gossip: &zmesh_gossip::Stats) {
     let raise = |metric, count: u64| metrics.raise(metric, &[], count as f64);
     raise(&catalogue::SUSPICIONS, gossip.suspicions);

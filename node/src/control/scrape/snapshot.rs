@@ -48,6 +48,7 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
+    /// Reads all that a scrape needs from the data thread, in one call.
     pub(super) fn at(driver: &Driver) -> Self {
         driver.note_key_uses();
         let mut connections: BTreeMap<String, usize> = BTreeMap::new();

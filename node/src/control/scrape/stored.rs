@@ -8,6 +8,7 @@ use crate::metrics as catalogue;
 use crate::metrics::Metrics;
 use crate::report::current::Disk;
 
+/// Copies the totals over all work queues of this node.
 pub(super) fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
     let set = |metric, labels: &[&str], value: usize| metrics.set(metric, labels, value as f64);
     let raise = |metric, labels: &[&str], count: u64| metrics.raise(metric, labels, count as f64);
@@ -84,6 +85,8 @@ pub(super) fn copy_disk(metrics: &Metrics, disk: &Disk) {
     }
 }
 
+/// Replaces the series that name a queue, so that only the fullest, oldest and busiest queues have
+/// one.
 pub(super) fn copy_named_queues(metrics: &Metrics, snapshot: &Snapshot) {
     metrics.clear(&catalogue::QUEUE_USAGE);
     for (name, usage) in &snapshot.usage {

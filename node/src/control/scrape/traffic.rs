@@ -13,6 +13,7 @@ use crate::settings::QueuePolicy;
 /// The label for all topics without their own series.
 const OTHERS: &str = "_other";
 
+/// Copies the counters of published messages, and those of drops by reason.
 pub(super) fn copy_messages(metrics: &Metrics, stats: &Stats) {
     let raise = |metric, count: u64| metrics.raise(metric, &[], count as f64);
     raise(&catalogue::TAKEN, stats.taken_messages);
@@ -53,6 +54,7 @@ pub(super) fn copy_messages(metrics: &Metrics, stats: &Stats) {
     times(&catalogue::PARTITION_MOVE_WAIT, &stats.move_times);
 }
 
+/// Copies the metrics of subscribers' queues, connections, endpoints and tunnels.
 pub(super) fn copy_clients(metrics: &Metrics, snapshot: &Snapshot) {
     let stats = &snapshot.stats;
     let set = |metric, value: f64| metrics.set(metric, &[], value);
@@ -89,6 +91,7 @@ pub(super) fn copy_clients(metrics: &Metrics, snapshot: &Snapshot) {
     }
 }
 
+/// Copies the outcomes and durations of requests, and the gauges of services.
 pub(super) fn copy_requests(metrics: &Metrics, stats: &services::Stats) {
     let answered = stats.answered.counts().iter().sum::<u64>();
     metrics.raise(&catalogue::REQUESTS, &["answered"], answered as f64);

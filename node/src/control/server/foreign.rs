@@ -50,7 +50,7 @@ pub(in crate::control) async fn refuse_foreign(
     if let Some(origin) = other.filter(is_listed)
         && (is_for_clients || request.method().is_safe())
         && !request.uri().path().starts_with("/console/")
-        && verdict(&shared, request.headers(), false).is_err()
+        && check_headers(&shared, request.headers(), false).is_err()
     {
         return cross_origin::allow(origin, request, next).await;
     }
@@ -74,7 +74,7 @@ pub(in crate::control) async fn refuse_foreign(
         verb => verb,
     };
 
-    let text = match verdict(&shared, request.headers(), is_safe) {
+    let text = match check_headers(&shared, request.headers(), is_safe) {
         Ok(()) => return next.run(request).await,
         Err(Foreign::Page) if is_for_clients || request.method().is_safe() => {
             format!("asked by a page of another site: list its origin with --http-origin{PROXY}")
@@ -92,7 +92,7 @@ pub(in crate::control) async fn refuse_foreign(
     (StatusCode::FORBIDDEN, text).into_response()
 }
 
-fn verdict(shared: &Shared, headers: &HeaderMap, is_safe: bool) -> Result<(), Foreign> {
+fn check_headers(shared: &Shared, headers: &HeaderMap, is_safe: bool) -> Result<(), Foreign> {
     let hosts = shared.http_hosts.lock();
     let hosts = hosts.unwrap_or_else(PoisonError::into_inner);
     let own = [&shared.name, host_of(&shared.client)];

@@ -128,7 +128,7 @@ async fn unauthorized(
 fn credential(guard: &Guard, request: &Request) -> Credential {
     match (
         parameters(request.uri(), "token").next(),
-        authorization(request.headers()),
+        password_in(request.headers()),
     ) {
         (Some(token), _) => Credential::Token(String::from_utf8_lossy(&token).into()),
         (None, Some(secret)) if secret.matches('.').count() == 2 && !guard.is_password(&secret) => {
@@ -140,7 +140,7 @@ fn credential(guard: &Guard, request: &Request) -> Credential {
 }
 
 /// The password in a request.
-fn authorization(headers: &HeaderMap) -> Option<String> {
+fn password_in(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, rest) = value.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
@@ -161,7 +161,7 @@ mod tests {
     fn given_by(value: &str) -> Option<String> {
         let mut headers = HeaderMap::new();
         headers.insert(header::AUTHORIZATION, value.parse().unwrap());
-        authorization(&headers)
+        password_in(&headers)
     }
 
     #[test]

@@ -53,6 +53,7 @@ struct Events {
     has_subscribed: bool,
 }
 
+/// Opens a session, and streams the messages of the requested prefixes as server-sent events.
 pub(in crate::control) async fn subscribe(
     State(shared): SharedState,
     caller: Caller,
@@ -69,7 +70,7 @@ pub(in crate::control) async fn subscribe(
         Err(refusal) => return refuse(refusal.into(), &headers, ""),
     };
     let Session { reader, writer, .. } = session;
-    let prefixes = permitted(
+    let prefixes = permitted_prefixes(
         &shared,
         caller.connection.peer,
         session.admitted.rule.as_deref(),
@@ -107,6 +108,8 @@ pub(in crate::control) async fn subscribe(
     Ok((HEADERS, Body::from_stream(chunks)).into_response())
 }
 
+/// The prefixes in the query. Fails if there is none, if one is too long, or if one stands for a
+/// group or a named subscriber.
 pub(super) fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
     let requested = Vec::from_iter(parameters(uri, "prefix"));
     let has_group = parameters(uri, "group").next().is_some();
@@ -129,7 +132,7 @@ pub(super) fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
 }
 
 /// The parts of these prefixes that a rule permits. Fails if a prefix has no permitted part.
-pub(super) async fn permitted(
+pub(super) async fn permitted_prefixes(
     shared: &Shared,
     peer: SocketAddr,
     rule: Option<&ClientRule>,
@@ -144,7 +147,7 @@ pub(super) async fn permitted(
         if parts.is_empty() && !is_own(prefix) {
             return Err(Failure::of_code(
                 "denied",
-                deny(shared, peer, rule, prefix).await,
+                record_denial(shared, peer, rule, prefix).await,
             ));
         }
         all.extend(parts.into_iter().map(Bytes::from));
@@ -153,7 +156,7 @@ pub(super) async fn permitted(
 }
 
 /// Counts and logs that a client may not read a prefix. Returns the text for the client.
-pub(in crate::control) async fn deny(
+pub(in crate::control) async fn record_denial(
     shared: &Shared,
     peer: SocketAddr,
     rule: Option<&ClientRule>,

@@ -48,6 +48,7 @@ struct Page {
     end: String,
 }
 
+/// Streams the stored messages of topics as server-sent events, from the client's cursors on.
 pub(in crate::control) async fn follow(
     State(shared): SharedState,
     caller: Caller,
@@ -83,7 +84,7 @@ impl Events {
         ask(&session, &topics, &questions).await;
         let mut page = None;
         for _ in &questions {
-            let answer = receive(&mut session, &topics).await?;
+            let answer = receive_page(&mut session, &topics).await?;
             match answer.question {
                 Question::End(topic) => topics.handle_end(topic, answer.end),
                 Question::Page(topic) => {
@@ -129,7 +130,7 @@ impl Events {
                     }
                 }
                 (Some(session), None) if out.is_empty() => {
-                    match receive(session, &self.topics).await {
+                    match receive_page(session, &self.topics).await {
                         Ok(page) => self.page = Some(page),
                         Err(failure) => self.close(&failure),
                     }
@@ -195,7 +196,8 @@ async fn ask(session: &Session, topics: &Topics, questions: &[Question]) {
     session.writer.send(Vec::from_iter(reads).into()).await;
 }
 
-async fn receive(session: &mut Session, topics: &Topics) -> Result<Page, Failure> {
+/// Waits for the page that answers one of the stream's questions, and skips other messages.
+async fn receive_page(session: &mut Session, topics: &Topics) -> Result<Page, Failure> {
     loop {
         let received = session.reader.receive().await.map_err(Refusal::from)?;
         let Received::Message(frames) = received else {

@@ -56,6 +56,7 @@ pub(in crate::control) async fn publish(
     Ok(Json(json!({"receivers": receivers})).into_response())
 }
 
+/// Pushes the request's body as a task, and answers after the ack.
 pub(in crate::control) async fn push(
     State(shared): SharedState,
     caller: Caller,
@@ -120,6 +121,8 @@ pub(in crate::control) async fn cancel(
     Ok(Json(json!({"outcome": outcome, "in_time": in_time})).into_response())
 }
 
+/// Sends the request's body to a service. Answers with the reply's bytes, or with its frames as
+/// JSON.
 pub(in crate::control) async fn request(
     State(shared): SharedState,
     caller: Caller,
@@ -196,7 +199,7 @@ async fn exchange(
 ) -> Result<(Vec<Bytes>, Session), Failure> {
     let expects_continue = request.headers().contains_key(header::EXPECT);
     caller.enter(shared)?;
-    let (body, length) = measure(request.into_body(), shared.web.uploads.begin()).await?;
+    let (body, length) = body_with_length(request.into_body(), shared.web.uploads.begin()).await?;
 
     let mut head = Vec::new();
     for frame in &command.frames {
@@ -242,7 +245,7 @@ async fn exchange(
 }
 
 /// The body and its length.
-async fn measure(mut body: Body, mut upload: Upload) -> Result<(Body, usize), Failure> {
+async fn body_with_length(mut body: Body, mut upload: Upload) -> Result<(Body, usize), Failure> {
     if let Some(length) = body.size_hint().exact() {
         return Ok((body, usize::try_from(length).unwrap_or(usize::MAX)));
     }

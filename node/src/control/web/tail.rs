@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use zmesh_core::names::is_reserved;
 
-use super::events::{asked_prefixes, permitted};
+use super::events::{asked_prefixes, permitted_prefixes};
 use super::{Caller, Failure, Session, parameters};
 use crate::auth::Credential;
 use crate::control::Shared;
@@ -70,13 +70,15 @@ pub(in crate::control) async fn tail(
     uri: Uri,
 ) -> Result<Json<Sample>, Failure> {
     let id = parameters(&uri, "id").find_map(|it| str::from_utf8(&it).ok()?.parse::<u32>().ok());
-    let known = id.and_then(|id| Some(shared.web.tails.lock().get_mut(&id)?.take(id)));
+    let known = id.and_then(|id| Some(shared.web.tails.lock().get_mut(&id)?.take_sample(id)));
     match known {
         Some(sample) => Ok(Json(sample)),
         None => open(&shared, &connection, &uri).await.map(Json),
     }
 }
 
+/// Subscribes to the requested prefixes, and starts the task that collects their messages. Fails if
+/// there are `MAX_TAILS` tails already.
 async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Result<Sample, Failure> {
     let requested = asked_prefixes(uri)?;
     // The request is already authenticated. Use the full password, because the read-only password
@@ -94,7 +96,7 @@ async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Resul
     let session = caller
         .open(shared, WebProtocol::EventStream, socket)
         .await?;
-    let prefixes = permitted(
+    let prefixes = permitted_prefixes(
         shared,
         caller.connection.peer,
         session.admitted.rule.as_deref(),
@@ -122,11 +124,11 @@ async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Resul
         received: 0,
         newest: VecDeque::new(),
     });
-    tokio::spawn(follow(Arc::clone(shared), id, session));
-    Ok(tail.take(id))
+    tokio::spawn(collect_messages(Arc::clone(shared), id, session));
+    Ok(tail.take_sample(id))
 }
 
-async fn follow(shared: Arc<Shared>, id: u32, mut session: Session) {
+async fn collect_messages(shared: Arc<Shared>, id: u32, mut session: Session) {
     let tails = &shared.web.tails;
     let left = || IDLE_TIMEOUT.checked_sub(tails.lock().get(&id)?.polled_at.elapsed());
     let mut idle = pin!(async {
@@ -176,7 +178,7 @@ impl Tail {
         }
     }
 
-    fn take(&mut self, id: u32) -> Sample {
+    fn take_sample(&mut self, id: u32) -> Sample {
         self.polled_at = Instant::now();
         Sample {
             id,

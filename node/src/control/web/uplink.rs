@@ -13,7 +13,7 @@ use percent_encoding::percent_decode_str;
 use socket2::SockRef;
 use tungstenite::protocol::Role;
 
-use super::websocket::{accept_key, is_upgrade, offers, switch};
+use super::websocket::{accept_key, is_upgrade, offers, switching_protocols};
 use crate::control::Shared;
 use crate::control::api::SharedState;
 use crate::control::server::connection::Connection;
@@ -62,7 +62,7 @@ pub(in crate::control) async fn upgrade_uplink(
         return refuse(StatusCode::SERVICE_UNAVAILABLE, FULL);
     }
     tokio::spawn(hand_over(shared, connection, upgrade));
-    switch(key, SUBPROTOCOL)
+    switching_protocols(key, SUBPROTOCOL)
 }
 
 fn is_reserved(path: &str) -> bool {

@@ -69,7 +69,7 @@ pub(in crate::control) async fn upgrade(
 
     caller.enter(&shared)?;
     tokio::spawn(serve(shared, caller, upgrade, mechanism, named));
-    Ok(switch(key, protocol))
+    Ok(switching_protocols(key, protocol))
 }
 
 /// The `Sec-WebSocket-Accept` value for a request, or `None` unless it asks for a WebSocket of
@@ -90,7 +90,7 @@ pub(super) fn offers(headers: &HeaderMap, protocol: &str) -> bool {
 }
 
 /// The response that opens a WebSocket.
-pub(super) fn switch(accept_key: String, protocol: &str) -> Response {
+pub(super) fn switching_protocols(accept_key: String, protocol: &str) -> Response {
     let headers = [
         (header::CONNECTION, "upgrade".into()),
         (header::UPGRADE, "websocket".into()),

@@ -165,14 +165,16 @@ impl Receiver {
             let upload = self.collect(&bytes, writer).await?;
             let length = upload.len();
             let mut blocks = upload.into_blocks();
-            let start = translate(&blocks.next().unwrap_or_default(), length)?;
+            let start = to_zmtp_start(&blocks.next().unwrap_or_default(), length)?;
             for block in [start].into_iter().chain(blocks) {
                 writer.send(block).await;
             }
             return Ok(());
         };
 
-        writer.send(translate(&bytes, bytes.len() + left)?).await;
+        writer
+            .send(to_zmtp_start(&bytes, bytes.len() + left)?)
+            .await;
         while left > 0 {
             let (bytes, _) = self.next_data(None).await?;
             left -= bytes.len();
@@ -218,7 +220,7 @@ impl Receiver {
 
 /// Converts the start of a WebSocket message to the start of a ZMTP frame. `length` is the length
 /// of the whole message.
-fn translate(start: &[u8], length: usize) -> Result<Bytes, CloseReason> {
+fn to_zmtp_start(start: &[u8], length: usize) -> Result<Bytes, CloseReason> {
     let [flags @ (LAST | MORE | COMMAND), body @ ..] = start else {
         return Err(CloseReason::BadFrame);
     };

@@ -24,19 +24,20 @@ const MIN_FREE_BYTES: u64 = 64 << 20;
 /// findings across its snapshots.
 const ABSENT: &str = "absent members";
 
+/// The findings about this node's data: absent members, last values, replicas, moves and its disk.
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let overview = facts.overview;
-    let mut found: Vec<_> = absences(facts)
+    let mut found: Vec<_> = absence_finding(facts)
         .into_iter()
-        .chain(values(overview))
+        .chain(last_values_finding(overview))
         .collect();
     found.extend(without_replica(facts));
-    found.extend(moving(facts));
-    found.extend(history(facts));
+    found.extend(move_finding(facts));
+    found.extend(history_findings(facts));
 
     match &overview.disk {
-        Some(disk) => found.extend(of_disk(name, disk)),
+        Some(disk) => found.extend(disk_findings(name, disk)),
         None if facts.local.has_peer_with_disk => {
             let queues = counted(overview.tasks.queues, "queue");
             let topics = counted(overview.kept.topics, "topic");
@@ -50,7 +51,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     found
 }
 
-fn values(overview: &Overview) -> Option<Finding> {
+fn last_values_finding(overview: &Overview) -> Option<Finding> {
     let name = &overview.node.name;
     let kept = &overview.kept;
     let percent = kept.bytes.saturating_mul(100) / kept.limit_bytes.max(1);
@@ -74,7 +75,7 @@ fn values(overview: &Overview) -> Option<Finding> {
     })
 }
 
-fn history(facts: Facts) -> Vec<Finding> {
+fn history_findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let mut found = Vec::new();
     if facts.local.slows_writes {
@@ -88,7 +89,7 @@ fn history(facts: Facts) -> Vec<Finding> {
     found
 }
 
-fn moving(facts: Facts) -> Option<Finding> {
+fn move_finding(facts: Facts) -> Option<Finding> {
     let name = facts.name();
     let moving = facts.overview.moving?;
     // Nobody confirms the hand-off of an unreachable node. The finding about that node already
@@ -136,7 +137,8 @@ fn without_replica(facts: Facts) -> Option<Finding> {
     })
 }
 
-fn of_disk(name: &str, disk: &Disk) -> Vec<Finding> {
+/// The findings about a disk that fails, is slow or nearly full, or has files set aside.
+fn disk_findings(name: &str, disk: &Disk) -> Vec<Finding> {
     let mut found = Vec::new();
     let waited = disk.syncing_for_seconds;
     if let Some(error) = &disk.error {
@@ -166,7 +168,8 @@ fn of_disk(name: &str, disk: &Disk) -> Vec<Finding> {
     found
 }
 
-fn absences(facts: Facts) -> Option<Finding> {
+/// One finding about all members whose absence, or return without data, may have cost data.
+fn absence_finding(facts: Facts) -> Option<Finding> {
     let Overview {
         node,
         missing,
@@ -217,7 +220,8 @@ fn absences(facts: Facts) -> Option<Finding> {
         .collect::<Vec<_>>()
         .join(", and ");
     if text.is_empty() {
-        return outdated(&facts.local.outdated).or_else(|| replaced(&facts.local.replaced));
+        return outdated_folders(&facts.local.outdated)
+            .or_else(|| empty_folders(&facts.local.replaced));
     }
     // A node that has met nobody cannot know whether its mesh has data. `node_alone` covers that
     // case.
@@ -244,7 +248,7 @@ fn absences(facts: Facts) -> Option<Finding> {
     Some(finding)
 }
 
-fn outdated(names: &[String]) -> Option<Finding> {
+fn outdated_folders(names: &[String]) -> Option<Finding> {
     (!names.is_empty()).then(|| {
         let text = format!("{} returned with outdated folders", some_of(names));
         DATA_AT_RISK.found(ABSENT, text).advise(
@@ -254,7 +258,7 @@ fn outdated(names: &[String]) -> Option<Finding> {
     })
 }
 
-fn replaced(names: &[String]) -> Option<Finding> {
+fn empty_folders(names: &[String]) -> Option<Finding> {
     (!names.is_empty()).then(|| {
         let text = format!("{} returned with an empty folder", some_of(names));
         DATA_AT_RISK.found(ABSENT, text).advise(

@@ -20,7 +20,7 @@ pub(crate) fn edge_name(members: &[Member]) -> &str {
 
 /// A single finding counts all absent edges, because there can be thousands. An edge that `mute`
 /// names gets its own finding instead.
-fn away(facts: Facts) -> Vec<Finding> {
+fn absent_edges(facts: Facts) -> Vec<Finding> {
     let mutes = Mute::all(&facts.local.configured.mutes);
     let mutes = mutes.filter(|it| it.kind.name == EDGE_AWAY.name);
     let muted: BTreeSet<_> = mutes.filter_map(|it| it.subject).collect();
@@ -39,8 +39,9 @@ fn away(facts: Facts) -> Vec<Finding> {
     found
 }
 
+/// The findings about a hub's edges, or about an edge's uplink.
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
-    let mut found = away(facts);
+    let mut found = absent_edges(facts);
     let uplink = facts.overview.uplink.as_ref();
     if !facts.edges.duplicates.is_empty() {
         let names = some_of(&facts.edges.duplicates);

@@ -11,11 +11,12 @@ const BACKLOG_BYTES: u64 = 8_000_000;
 const LOSSY_SECONDS: u32 = 5;
 const SUSPICIOUS_SECONDS: u32 = 2;
 
+/// The findings about this node's links that are lossy, down, relayed or behind.
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let overview = facts.overview;
     let links = &facts.local.links;
-    let mut found = lossy(name, links);
+    let mut found = lossy_links(name, links);
     // Report an unreachable member once, instead of each link from or to it.
     let is_unreachable = |name: &str| {
         facts
@@ -56,7 +57,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
 
 /// If most of a node's links are lossy, the node itself is blamed. Otherwise the peers of the lossy
 /// links are blamed.
-fn lossy(name: &str, links: &[Signal]) -> Vec<Finding> {
+fn lossy_links(name: &str, links: &[Signal]) -> Vec<Finding> {
     // A saturated line drops packets on all links that share it. If that does harm, it shows as a
     // backlog.
     if links.iter().any(|it| it.is_congested) {
@@ -87,7 +88,7 @@ mod tests {
                 lossy_seconds: *seconds,
                 ..Signal::default()
             });
-            let found = lossy("me", &Vec::from_iter(links));
+            let found = lossy_links("me", &Vec::from_iter(links));
             found
                 .into_iter()
                 .map(|it| it.subject)
@@ -108,6 +109,6 @@ mod tests {
             is_congested,
             ..Signal::default()
         });
-        assert!(lossy("me", &links).is_empty());
+        assert!(lossy_links("me", &links).is_empty());
     }
 }

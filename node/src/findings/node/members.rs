@@ -10,6 +10,7 @@ use crate::report::current::{Drain, Member};
 /// The largest mesh that is tested. Each further member adds to the work of all others.
 const SUPPORTED_MEMBERS: usize = 250;
 
+/// The findings about the members that this node knows, and about its own joining and draining.
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let mut found: Vec<_> = facts.members.iter().filter_map(of_member).collect();
@@ -19,9 +20,9 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     if facts.overview.node.state == "joining" {
         found.push(NODE_JOINING.found(name, format!("{name} is joining")));
     }
-    found.extend(alone(facts).or_else(|| seeds_gone(facts)));
+    found.extend(alone_finding(facts).or_else(|| seeds_gone(facts)));
     found.extend(too_large(facts));
-    found.extend(awaited(facts));
+    found.extend(awaited_peers(facts));
     found.extend(facts.local.drain.as_ref().and_then(slow_drain));
     found
 }
@@ -33,7 +34,7 @@ fn too_large(facts: Facts) -> Option<Finding> {
     (live > SUPPORTED_MEMBERS).then(|| MESH_TOO_LARGE.found("", text()))
 }
 
-fn awaited(facts: Facts) -> Vec<Finding> {
+fn awaited_peers(facts: Facts) -> Vec<Finding> {
     if facts.queues.is_empty() {
         return Vec::new();
     }
@@ -67,7 +68,7 @@ fn dead(name: &str, state: &str) -> Finding {
         .advise(MEMBER_DEAD.remedy.replace("NAME", name))
 }
 
-fn alone(facts: Facts) -> Option<Finding> {
+fn alone_finding(facts: Facts) -> Option<Finding> {
     let node = &facts.overview.node;
     let name = facts.name();
     if node.silent_seeds.is_empty() || !standby::is_alone(facts.members, node) {

@@ -12,6 +12,7 @@ use crate::findings::{Facts, Finding, Refusal};
 use crate::report::current::{Endpoint, Overview};
 use crate::zmtp::CloseReason;
 
+/// The findings about this node's clients and endpoints, and about its recent drops.
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let overview = facts.overview;
@@ -19,7 +20,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let mut found: Vec<_> = local
         .refusals
         .iter()
-        .filter_map(|it| refused(overview, it))
+        .filter_map(|it| refusal_finding(overview, it))
         .collect();
     if overview.at_max_connections {
         found.push(MAX_CONNECTIONS.found(name, format!("{name} refuses new clients")));
@@ -30,9 +31,9 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.push(PUBLISHERS_THROTTLED.found(name, format!("{publishers} throttled at {name}")));
     }
 
-    found.extend(slow(overview));
-    found.extend(local.recent_drops.iter().map(|it| dropped(name, it)));
-    found.extend(duplicate(name, &local.refusals));
+    found.extend(slow_subscriber(overview));
+    found.extend(local.recent_drops.iter().map(|it| drop_finding(name, it)));
+    found.extend(duplicate_name(name, &local.refusals));
     found.extend(local.wildcard.iter().map(|wildcard| {
         let text = format!(
             "{} subscribes to a pattern at {name}: {}",
@@ -40,15 +41,20 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         );
         SUBSCRIBER_WILDCARD.found(name, text)
     }));
-    found.extend(local.failing.iter().map(failing));
-    found.extend(local.waiting_requests.iter().map(|it| unanswered(name, it)));
+    found.extend(local.failing.iter().map(failing_service));
+    found.extend(
+        local
+            .waiting_requests
+            .iter()
+            .map(|it| unanswered_request(name, it)),
+    );
 
     let endpoints = overview.endpoints.iter().filter(|it| it.is_down());
-    found.extend(endpoints.map(|it| down(name, it)));
+    found.extend(endpoints.map(|it| endpoint_down(name, it)));
     found
 }
 
-fn unanswered(node: &str, request: &WaitingRequest) -> Finding {
+fn unanswered_request(node: &str, request: &WaitingRequest) -> Finding {
     let service = text::of(&request.service);
     let time = duration(request.age.as_secs_f64());
     let Some(caller) = request.caller else {
@@ -63,7 +69,8 @@ fn unanswered(node: &str, request: &WaitingRequest) -> Finding {
         .concerning(node, caller.0.into())
 }
 
-fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
+/// The finding for a kind of refused clients, unless it needs none or another finding covers it.
+fn refusal_finding(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
     let name = &overview.node.name;
     Some(match refusal {
         Refusal::Closed(CloseReason::TooManyConnections, _) if overview.at_max_connections => {
@@ -112,7 +119,7 @@ fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
     })
 }
 
-fn duplicate(node: &str, refusals: &[Refusal]) -> Option<Finding> {
+fn duplicate_name(node: &str, refusals: &[Refusal]) -> Option<Finding> {
     let mut names = refusals.iter().filter_map(|refusal| match refusal {
         Refusal::Replaced(name, address) => Some((name, address)),
         _ => None,
@@ -125,7 +132,7 @@ fn duplicate(node: &str, refusals: &[Refusal]) -> Option<Finding> {
     Some(SUBSCRIBER_DUPLICATE.found(node, text))
 }
 
-fn slow(overview: &Overview) -> Option<Finding> {
+fn slow_subscriber(overview: &Overview) -> Option<Finding> {
     let worst = overview.slow.first()?;
     let name = &overview.node.name;
     let stuck = worst
@@ -149,7 +156,8 @@ fn slow(overview: &Overview) -> Option<Finding> {
     Some(SUBSCRIBER_SLOW.found(name, text))
 }
 
-fn dropped(node: &str, recent: &RecentDrop) -> Finding {
+/// The finding for a recent loss, with the remedy for its cause.
+fn drop_finding(node: &str, recent: &RecentDrop) -> Finding {
     let RecentDrop {
         counter,
         count,
@@ -217,7 +225,7 @@ fn dropped(node: &str, recent: &RecentDrop) -> Finding {
         .advise(remedy)
 }
 
-fn failing(service: &Failing) -> Finding {
+fn failing_service(service: &Failing) -> Finding {
     let name = text::of(&service.name);
     let code = service.code.name();
     match service.trouble {
@@ -244,7 +252,7 @@ fn failing(service: &Failing) -> Finding {
     }
 }
 
-fn down(name: &str, endpoint: &Endpoint) -> Finding {
+fn endpoint_down(name: &str, endpoint: &Endpoint) -> Finding {
     let remedy = match endpoint.role.as_str() {
         _ if endpoint.tunnel().is_some() => {
             "a tunnel needs a running server, `connect` at its node, and `bind` with the same name \

@@ -18,6 +18,7 @@ const MANY_STRAY_QUEUES: u64 = 100;
 const START_CONSUMER: &str = "start a consumer: a group loses messages when it is full or its \
                             `absence` ends. `zmesh queue delete QUEUE` ends an unused group";
 
+/// The findings about this node's work queues and groups.
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let overview = facts.overview;
@@ -28,15 +29,15 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     // the others.
     for queue in facts.queues.iter().filter(|it| !(has_many && it.stray)) {
         let is_outbox = is_outbox(facts, queue);
-        found.extend(workers(queue, is_outbox));
+        found.extend(delivery_finding(queue, is_outbox));
         if !is_outbox {
-            found.extend(failing(queue));
+            found.extend(failing_queue(queue));
         }
         found.extend(broken_workers(queue));
         if !is_outbox {
-            found.extend(stuck(queue).or_else(|| failing_task(queue)));
+            found.extend(stuck_task(queue).or_else(|| failing_task(queue)));
         }
-        found.extend(of_content(facts, queue));
+        found.extend(content_findings(facts, queue));
     }
 
     for (queue, waited) in &facts.local.waiting_pushes {
@@ -48,7 +49,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
 
     let refused = facts.local.refused_queues.iter();
     found.extend(refused.map(|queue| without_slot(name, queue)));
-    found.extend(facts.local.drops.iter().map(dropped));
+    found.extend(facts.local.drops.iter().map(drop_finding));
     found.extend(facts.local.expired_groups.iter().map(|name| {
         let text = format!("{name} misses messages: no consumer has returned in time");
         GROUP_EXPIRED.found(name, text)
@@ -87,7 +88,8 @@ fn is_outbox(facts: Facts, queue: &Queue) -> bool {
     !queue.name.starts_with("$group.") && uplink.is_some_and(|it| !it.local.iter().any(is_local))
 }
 
-fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
+/// Why a queue's tasks wait: it is paused, has an outage, has no workers, or is behind.
+fn delivery_finding(queue: &Queue, is_outbox: bool) -> Option<Finding> {
     let name = &queue.name;
     // After its node's restart, a busy worker registers again only when its job has ended.
     let has_workers = queue.staff.workers > 0 || queue.longest_job.is_some();
@@ -132,7 +134,8 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
     })
 }
 
-fn stuck(queue: &Queue) -> Option<Finding> {
+/// The finding for an overdue job, or else for a topic that has waited too long behind one message.
+fn stuck_task(queue: &Queue) -> Option<Finding> {
     let name = &queue.name;
     if let Some(job) = queue.longest_job.as_ref().filter(|it| it.overdue) {
         let Worker { id, node, .. } = &job.worker;
@@ -201,7 +204,7 @@ fn unblock(queue: &str, blocked: &BlockedTopic) -> String {
     )
 }
 
-fn failing(queue: &Queue) -> Option<Finding> {
+fn failing_queue(queue: &Queue) -> Option<Finding> {
     if queue.paused || queue.outage_for_seconds.is_some() {
         return None;
     }
@@ -239,7 +242,7 @@ fn broken_workers(queue: &Queue) -> Option<Finding> {
     })
 }
 
-fn dropped(drops: &QueueDrops) -> Finding {
+fn drop_finding(drops: &QueueDrops) -> Finding {
     let QueueDrops {
         queue: name,
         why,
@@ -263,7 +266,8 @@ fn dropped(drops: &QueueDrops) -> Finding {
     }
 }
 
-fn of_content(facts: Facts, queue: &Queue) -> impl Iterator<Item = Finding> {
+/// The findings for a queue that lacks a complete replica, is full, or has dead letters.
+fn content_findings(facts: Facts, queue: &Queue) -> impl Iterator<Item = Finding> {
     let name = &queue.name;
     let late = queue
         .uncopied_for_seconds

@@ -11,6 +11,7 @@ use crate::report::current::Difference;
 /// this.
 pub(crate) const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// The findings about differing or incomplete rules, refused reloads and the TLS certificate.
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let editions = differing_editions(facts);
@@ -21,7 +22,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         .differences
         .iter()
         .filter(|it| !is_explained(it))
-        .map(differing)
+        .map(difference_finding)
         .collect();
     found.extend(editions);
 
@@ -84,7 +85,7 @@ fn without_key(facts: Facts, rule: &str) -> Finding {
 
 /// The finding for a differing setting. A rule that only an absent member had gets a milder
 /// finding, because it also lingers for a while after a rolling update has removed it.
-fn differing(difference: &Difference) -> Finding {
+fn difference_finding(difference: &Difference) -> Finding {
     let subject = match difference.prefix.as_ref().or(difference.queue.as_ref()) {
         Some(name) => format!("{} of {name}", difference.setting),
         None => difference.setting.clone(),

@@ -170,7 +170,7 @@ impl QueueArgs {
                 Action::try_parse_from(line.iter().chain(rest)).map_err(|_| anyhow!(WRONG_ORDER))?
             }
         };
-        let (word, Name { queue }) = action.parts();
+        let (word, Name { queue }) = action.verb_and_queue();
         Ok(match queue {
             Some(name) => (name.clone(), Some(action)),
             None => (word.into(), None),
@@ -216,7 +216,7 @@ impl Action {
     }
 
     /// The word on the command line, and the queue.
-    fn parts(&self) -> (&'static str, &Name) {
+    fn verb_and_queue(&self) -> (&'static str, &Name) {
         match self {
             Self::Tasks(name) => ("tasks", name),
             Self::InFlight(name) => ("in-flight", name),
@@ -264,7 +264,10 @@ mod tests {
             ("delete -y -- -a", "-a", Some("delete")),
         ] {
             let (name, found) = parse(line).request().expect(line);
-            assert_eq!((&*name, found.map(|it| it.parts().0)), (queue, action));
+            assert_eq!(
+                (&*name, found.map(|it| it.verb_and_queue().0)),
+                (queue, action)
+            );
         }
     }
 

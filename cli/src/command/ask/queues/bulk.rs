@@ -60,11 +60,11 @@ pub(super) fn retry(
     // Retry the failed tasks first. Otherwise a dead letter that fails again at once would be
     // retried twice.
     let failed = if also_failed {
-        Some(repeat(node, http::post, path, &failed_query)?)
+        Some(send_until_done(node, http::post, path, &failed_query)?)
     } else {
         None
     };
-    let mut changed = repeat(node, http::post, path, &query)?;
+    let mut changed = send_until_done(node, http::post, path, &query)?;
 
     let letters = thousands(changed.tasks);
     let mut text = format!("dead letters put back into the queue: {letters}");
@@ -89,7 +89,7 @@ pub(super) fn discard(args: &QueueArgs, name: &str, reason: Option<&str>) -> Res
     }
     let node = args.ask.target.node();
     let query = query(name, reason);
-    let changed = repeat(node, http::delete, "dead-tasks", &query)?;
+    let changed = send_until_done(node, http::delete, "dead-tasks", &query)?;
     let text = format!("discarded {}", counted(changed.tasks, "dead letter"));
     changed.report(&args.ask, &text)
 }
@@ -115,7 +115,12 @@ pub(super) fn query<'a>(name: &'a str, reason: Option<&'a str>) -> Vec<(&'a str,
 }
 
 /// Sends a request, and continues it for as long as it makes progress.
-fn repeat(node: &Address, method: Method, path: &str, query: &[(&str, &str)]) -> Result<Changed> {
+fn send_until_done(
+    node: &Address,
+    method: Method,
+    path: &str,
+    query: &[(&str, &str)],
+) -> Result<Changed> {
     let mut tasks = 0;
     let mut rounds = 0;
     let mut after = None::<String>;

@@ -5,14 +5,14 @@ use serde::Deserialize;
 use zmesh_core::names::groups;
 use zmesh_node::report::current::{Changed, Queue};
 
-use super::{QueueArgs, find, is_listed};
+use super::{QueueArgs, find_queue, is_listed};
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::missing::Missing;
 use crate::output::{self, counted, printable};
 
 /// Pauses or resumes a queue.
-pub(super) fn switch(args: &QueueArgs, name: &str, action: &str) -> Result<Outcome> {
+pub(super) fn pause_or_resume(args: &QueueArgs, name: &str, action: &str) -> Result<Outcome> {
     let node = args.ask.target.node();
     let body = match http::post(node, action, &[("queue", name)])? {
         Answer::Body(body) => body,
@@ -36,7 +36,7 @@ pub(super) fn remove(args: &QueueArgs, name: &str, removal: Removal) -> Result<O
     if removal == Removal::Queue && is_group && !is_listed(&args.ask, name)? {
         return end_group(args, name);
     }
-    let Some((report, _)) = find(&args.ask, name)? else {
+    let Some((report, _)) = find_queue(&args.ask, name)? else {
         return Ok(Outcome::Negative);
     };
 
@@ -86,7 +86,7 @@ fn end_group(args: &QueueArgs, name: &str) -> Result<Outcome> {
         && !http::read::<Deleted>(node, body)?.group
     {
         // `find` prints why there is no such group.
-        return find(&args.ask, name).map(|_| Outcome::Negative);
+        return find_queue(&args.ask, name).map(|_| Outcome::Negative);
     }
     let (_, outcome) = print(args, answer, |_| format!("{shown} is deleted"))?;
     Ok(outcome)

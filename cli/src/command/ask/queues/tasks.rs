@@ -4,10 +4,11 @@ use std::io::IsTerminal;
 
 use zmesh_node::report::current::{DeadTasks, RunningTasks, WaitingTasks};
 
-use super::missing;
+use super::silent_nodes_note;
 use crate::output::Align::*;
 use crate::output::{self, Table, printable, thousands};
 
+/// A row for each waiting task, and a note on the nodes that did not answer.
 pub(super) fn waiting_table(report: &WaitingTasks) -> String {
     let mut table = Table::new(&[
         ("ID", Left),
@@ -32,12 +33,13 @@ pub(super) fn waiting_table(report: &WaitingTasks) -> String {
     } else {
         with_age_for_people(table)
     };
-    text + &missing(&report.silent, "tasks")
+    text + &silent_nodes_note(&report.silent, "tasks")
 }
 
+/// A row for each dead letter, and notes on what the list leaves out.
 pub(super) fn dead_table(report: &DeadTasks) -> String {
     if report.tasks.is_empty() {
-        return "no dead letters".to_string() + &missing(&report.silent, "dead letters");
+        return "no dead letters".to_string() + &silent_nodes_note(&report.silent, "dead letters");
     }
 
     let mut table = Table::new(&[
@@ -64,9 +66,10 @@ pub(super) fn dead_table(report: &DeadTasks) -> String {
     if report.unlisted > 0 || report.tasks.iter().any(|it| it.truncated) {
         text += "\n`zmesh queue save QUEUE` writes all dead letters whole";
     }
-    text + &missing(&report.silent, "dead letters")
+    text + &silent_nodes_note(&report.silent, "dead letters")
 }
 
+/// A row for each task in flight, and a note on the nodes that did not answer.
 pub(super) fn running_table(report: &RunningTasks) -> String {
     let mut table = Table::new(&[
         ("ID", Left),
@@ -94,7 +97,7 @@ pub(super) fn running_table(report: &RunningTasks) -> String {
     } else {
         table.to_string()
     };
-    text + &missing(&report.silent, "tasks")
+    text + &silent_nodes_note(&report.silent, "tasks")
 }
 
 /// Scripts count on the released columns, and find the age in the JSON.

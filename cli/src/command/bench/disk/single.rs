@@ -26,7 +26,11 @@ struct Run {
 }
 
 /// Returns the time from each push to its ack, for at least one push.
-pub(super) fn times(plan: &Plan, pusher: &mut dyn Pusher, body: &[u8]) -> Result<Vec<Duration>> {
+pub(super) fn measure_ack_times(
+    plan: &Plan,
+    pusher: &mut dyn Pusher,
+    body: &[u8],
+) -> Result<Vec<Duration>> {
     let start = Instant::now();
     let mut times = Vec::new();
     for number in 0..plan.count.div_ceil(SLOWDOWN) {
@@ -42,7 +46,7 @@ pub(super) fn times(plan: &Plan, pusher: &mut dyn Pusher, body: &[u8]) -> Result
 }
 
 impl Single {
-    /// Adds the result of [`times`].
+    /// Adds the result of [`measure_ack_times`].
     pub(super) fn add_run(&mut self, mut times: Vec<Duration>) {
         times.sort_unstable();
         let percentile = |it: usize| times[times.len() * it / 100].as_secs_f64() * 1e6;

@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::super::bare::Socket;
-use super::{NO_ANSWER, Plan, Requester, Run, ask};
+use super::{NO_ANSWER, Plan, Requester, Run, send_requests};
 
+/// Measures one run with bare ZMTP sockets: a requester at `from`, and a worker at `to` that
+/// echoes.
 pub(super) fn run(plan: &Plan, [from, to]: [SocketAddr; 2], service: &str) -> Result<Run> {
     let mut worker = Socket::connect(to, "DEALER", None)?;
     let credit = plan.in_flight.to_string();
@@ -25,7 +27,7 @@ pub(super) fn run(plan: &Plan, [from, to]: [SocketAddr; 2], service: &str) -> Re
         });
         let run = requester
             .wait_for_worker(plan.timeout)
-            .and_then(|()| ask(plan, &mut requester));
+            .and_then(|()| send_requests(plan, &mut requester));
         // It fails only if the worker's connection has ended already.
         let _ = stopper.shutdown(Shutdown::Both);
         run

@@ -14,8 +14,9 @@ use super::super::ends::Received;
 use super::super::rust::{Program, options};
 use super::super::throughput::joined;
 use super::super::{nats, unique};
-use super::{NO_ANSWER, Plan, Requester, Run, ask};
+use super::{NO_ANSWER, Plan, Requester, Run, send_requests};
 
+/// Measures one run with `zmesh-client` as both the requester and the worker.
 pub(super) fn with_rust(
     plan: &Plan,
     ends: [SocketAddr; 2],
@@ -37,7 +38,7 @@ pub(super) fn with_rust(
         let open = FuturesUnordered::new();
         let first = program.run(program.client.call_with_retry(service, ""));
         let run = first.map(|_| {
-            ask(
+            send_requests(
                 plan,
                 &mut Calls {
                     program,
@@ -74,6 +75,7 @@ impl Requester for Calls<'_> {
     }
 }
 
+/// Measures one run with NATS: a requester at `from`, and a worker at `to` that echoes.
 pub(super) fn through_nats(
     plan: &Plan,
     [from, to]: [SocketAddr; 2],
@@ -99,7 +101,7 @@ pub(super) fn through_nats(
         });
         let run = requester
             .wait_for_worker(plan.timeout)
-            .and_then(|()| ask(plan, &mut requester));
+            .and_then(|()| send_requests(plan, &mut requester));
         is_over.store(true, Ordering::Relaxed);
         joined(working).and(run)
     })

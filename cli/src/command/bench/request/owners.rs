@@ -24,13 +24,13 @@ impl Place {
     /// The places that exist for the nodes of the requester and the worker. There are none if
     /// these do not answer over HTTP.
     pub(super) fn all(ends: [SocketAddr; 2]) -> Vec<Self> {
-        let places = services(ends, TRIES).map(|(place, _)| place);
+        let places = candidate_services(ends, TRIES).map(|(place, _)| place);
         BTreeSet::from_iter(places).into_iter().collect()
     }
 
     /// A new service whose owner is here.
     pub(super) fn service(self, ends: [SocketAddr; 2]) -> Result<String> {
-        let (_, service) = services(ends, 100 * TRIES)
+        let (_, service) = candidate_services(ends, 100 * TRIES)
             .find(|(place, _)| *place == self)
             .context("the members of the mesh have changed: measure again")?;
         Ok(service)
@@ -59,7 +59,10 @@ pub(super) fn new_service() -> String {
 }
 
 /// New services with the places of their owners: this many for each member.
-fn services(ends: [SocketAddr; 2], tries: usize) -> impl Iterator<Item = (Place, String)> {
+fn candidate_services(
+    ends: [SocketAddr; 2],
+    tries: usize,
+) -> impl Iterator<Item = (Place, String)> {
     let [from, to] = ends.map(|it| route::ask::<Node>(&it, "node", &[]));
     let nodes = from.zip(to);
     let start = new_service();

@@ -81,6 +81,7 @@ impl Results {
         all
     }
 
+    /// The results and their ratios, grouped by the place of the service's owner.
     pub(super) fn text(&self, plan: &Plan, systems: &Systems) -> String {
         let size = plan.size;
         let in_flight = plan.in_flight;

@@ -126,7 +126,7 @@ async fn run_on_all_nodes(shared: &Shared, mut query: BulkQuery, action: Action)
     let end = Instant::now() + TIMEOUT;
     let mut tasks = 0;
     loop {
-        let round = round(shared, &query).await.ok_or(Stopping)?;
+        let round = run_round(shared, &query).await.ok_or(Stopping)?;
         tasks += round.tasks;
         if round.next.is_none() || Instant::now() >= end {
             return Ok(Json(Retried { tasks, ..round }).into_response());
@@ -135,7 +135,7 @@ async fn run_on_all_nodes(shared: &Shared, mut query: BulkQuery, action: Action)
     }
 }
 
-async fn round(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
+async fn run_round(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
     let others = ask_all::<Retried>(shared.others(), Method::POST, query.for_others());
     let (own, others) = tokio::join!(run_at(shared, query), others);
 
@@ -171,7 +171,7 @@ async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
         }
 
         let name = queue.clone();
-        let bulk = query.bulk();
+        let bulk = query.to_bulk();
         let step = move |driver: &Driver| {
             driver.input(|core, now| core.bulk_step(&name, &bulk, after, now))
         };
@@ -215,7 +215,7 @@ async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
 }
 
 impl BulkQuery {
-    fn bulk(&self) -> Bulk {
+    fn to_bulk(&self) -> Bulk {
         let action = match self.action {
             Action::RetryDead => BulkAction::RetryDead,
             Action::DiscardDead => BulkAction::DiscardDead,

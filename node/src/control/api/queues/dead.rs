@@ -74,6 +74,7 @@ pub(in crate::control) async fn list(
     Ok(Json(all).into_response())
 }
 
+/// One page of a queue's dead letters at this node. `None` if the data thread has ended.
 async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks> {
     let name = text::bytes(&query.queue);
     let max = if query.ids { usize::MAX } else { query.limit() };

@@ -91,6 +91,7 @@ pub(in crate::control) async fn waiting(
     Ok(Json(all).into_response())
 }
 
+/// The waiting tasks of a queue at this node. `None` if the data thread has ended.
 async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::WaitingTasks> {
     let name = text::bytes(&query.queue);
     let limit = query.limit();
@@ -163,6 +164,7 @@ pub(in crate::control) async fn running(
     Ok(Json(all).into_response())
 }
 
+/// The tasks in flight of a queue at this node. `None` if the data thread has ended.
 async fn running_at(shared: &Shared, query: &ListQuery) -> Option<report::RunningTasks> {
     let name = text::bytes(&query.queue);
     let limit = query.limit();

@@ -22,6 +22,8 @@ pub(super) struct Query {
 }
 
 impl Query {
+    /// Reads the topics and their cursors. Fails if a cursor is damaged or belongs to another
+    /// topic.
     pub(super) fn parse(uri: &Uri, headers: &HeaderMap) -> Result<Self, Failure> {
         let known = ["topic", "after", "caught-up", "lastEventId"];
         check_repeated_parameters(uri, &known, &["topic"])?;
@@ -31,8 +33,8 @@ impl Query {
             Some(_) => return Err(Failure::bad_request("caught-up must be true or false")),
         };
 
-        let names = names(uri)?;
-        let cursors = cursors(&last_id(uri, headers), names.len())?;
+        let names = parse_topics(uri)?;
+        let cursors = parse_cursors(&last_id(uri, headers), names.len())?;
         let topics: Vec<_> = names.into_iter().zip(cursors).collect();
         if let Some((name, _)) = topics.iter().find(|(name, cursor)| !is_valid(name, cursor)) {
             return Err(Failure::bad_request(format!(
@@ -49,7 +51,7 @@ impl Query {
     }
 }
 
-fn names(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
+fn parse_topics(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
     let names = Vec::from_iter(parameters(uri, "topic"));
     let is_repeated = |at: &usize| names[..*at].contains(&names[*at]);
     let problem = if names.is_empty() {
@@ -75,7 +77,7 @@ fn last_id(uri: &Uri, headers: &HeaderMap) -> String {
     text::of(&given.find(|it| !it.is_empty()).unwrap_or_default())
 }
 
-fn cursors(id: &str, count: usize) -> Result<Vec<String>, Failure> {
+fn parse_cursors(id: &str, count: usize) -> Result<Vec<String>, Failure> {
     if ["", NOW].contains(&id) {
         return Ok(vec![id.into(); count]);
     }

@@ -55,6 +55,7 @@ impl Question {
 }
 
 impl Topics {
+    /// Starts each topic at its cursor from the query. A topic without one has no position yet.
     pub(super) fn new(query: Query) -> Self {
         let all = query.topics.into_iter().map(|(name, cursor)| Topic {
             name: name.into(),
