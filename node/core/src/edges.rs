@@ -113,6 +113,8 @@ enum Role {
 }
 
 impl Edges {
+    /// Makes this node part of a hub or of an edge, as `settings` say. A later call changes only
+    /// whether uplinks are compressed.
     pub(crate) fn configure(&mut self, base: &mut Base, settings: EdgeSettings) {
         if let Some(edges) = &mut self.0 {
             edges.common.settings.compresses = settings.compresses;
@@ -267,7 +269,7 @@ impl Edges {
     pub(crate) fn advance(&mut self, base: &mut Base) -> bool {
         self.with_role(base, |role, context| match role {
             Role::Hub(hub) => {
-                context.common.steady.watch(context.base, context.now);
+                context.common.steady.detect_jump(context.base, context.now);
                 hub.advance(context)
             }
             Role::Edge(edge) => edge.advance(context),
@@ -384,6 +386,8 @@ impl Edges {
         Some(Carried::Edge(Body(encode(&notice).into())))
     }
 
+    /// Decodes a notice from another node of this mesh, and passes it to the hub or edge. A gap
+    /// goes straight to the router.
     pub(crate) fn take_notice(&mut self, base: &mut Base, peer: Instance, bytes: &[u8]) {
         match postcard::from_bytes(bytes) {
             Ok(Notice::Gap(topics)) => {
@@ -402,6 +406,8 @@ impl Edges {
 }
 
 impl Role {
+    /// Sees each input before the patterns do. Returns `true` if the input is fully handled, so
+    /// that the patterns must not get it.
     fn intercept(&mut self, context: &mut Context<'_>, input: &Input<'_>) -> bool {
         context.common.is_leaving |= matches!(input, Input::Leaving);
         context.common.is_retiring |= matches!(input, Input::Retiring);

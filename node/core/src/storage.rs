@@ -67,6 +67,8 @@ enum Due {
 }
 
 impl Disk {
+    /// Starts to use a disk, given the `rows` that were read from it. Tells the patterns and the
+    /// mesh that this node has one.
     pub(crate) fn open(&mut self, context: &mut Context, patterns: &mut Patterns, mut rows: Rows) {
         let now = context.now;
         self.horizon.open(&mut rows, now);
@@ -384,6 +386,7 @@ impl Disk {
         }))
     }
 
+    /// Records whether a peer's disk is short of room, and adopts the peer's horizons.
     pub(crate) fn handle_news(
         &mut self,
         context: &mut Context,
@@ -406,6 +409,8 @@ impl Disk {
         }
     }
 
+    /// Records whether a peer has a disk and is still restoring it, and adopts its reading of the
+    /// shared clock.
     pub(crate) fn handle_status(
         &mut self,
         context: &mut Context,

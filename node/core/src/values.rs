@@ -398,7 +398,7 @@ impl LastValues {
         let partition = arrival.record.partition();
         self.owner.route(context, copies, replicas, arrival);
         if !copies.owns(partition) && context.mine.contains(partition) {
-            self.claims.hurry(context, std::iter::once(partition));
+            self.claims.prioritize(context, std::iter::once(partition));
         }
 
         // If records wait for this node to own their partitions, claim those partitions. A claim

@@ -57,13 +57,13 @@ impl Ranges {
         while let Some((start, end)) = self.overlap(first.saturating_sub(1), last.saturating_add(1))
         {
             if start <= first {
-                self.put(start, last.max(end));
+                self.insert_range(start, last.max(end));
                 return last > end;
             }
             last = last.max(end);
-            self.take(start);
+            self.remove_range(start);
         }
-        self.put(first, last);
+        self.insert_range(first, last);
         true
     }
 
@@ -72,7 +72,7 @@ impl Ranges {
     }
 
     /// Adds a range, or replaces the one with the same first number.
-    fn put(&mut self, first: u64, last: u64) {
+    fn insert_range(&mut self, first: u64, last: u64) {
         match self.highest {
             Some((start, _)) if first < start => {
                 self.lower.insert(first, last);
@@ -89,7 +89,7 @@ impl Ranges {
         });
     }
 
-    fn take(&mut self, first: u64) {
+    fn remove_range(&mut self, first: u64) {
         match self.highest {
             Some((start, _)) if start == first => self.highest = self.lower.pop_last(),
             _ => {

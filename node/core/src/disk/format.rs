@@ -89,7 +89,7 @@ struct Writer<F> {
 }
 
 impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
-    fn key(&mut self, kind: u8, name: Option<&[u8]>, numbers: &[u64]) -> &mut Self {
+    fn build_key(&mut self, kind: u8, name: Option<&[u8]>, numbers: &[u64]) -> &mut Self {
         self.key.clear();
         self.key.push(kind);
         if let Some(name) = name {
@@ -101,8 +101,9 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         self
     }
 
-    /// Writes `value` to the row whose key was last built with `Self::key`. `None` erases that row.
-    fn set(&mut self, value: Option<&impl Serialize>) -> Result<(), E> {
+    /// Writes `value` to the row whose key was last built with `Self::build_key`. `None` erases
+    /// that row.
+    fn write_row(&mut self, value: Option<&impl Serialize>) -> Result<(), E> {
         let Some(value) = value else {
             return (self.write)(Write::Erase(&self.key));
         };
@@ -113,8 +114,8 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         (self.write)(Write::Put(&self.key, &mut self.value))
     }
 
-    /// Erases the rows whose keys begin with the key last built with `Self::key`, and continue with
-    /// numbers that sort below `numbers`.
+    /// Erases the rows whose keys begin with the key last built with `Self::build_key`, and
+    /// continue with numbers that sort below `numbers`.
     fn erase_below(&mut self, numbers: &[u64]) -> Result<(), E> {
         let start = self.key.len();
         self.key
@@ -122,14 +123,17 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         (self.write)(Write::EraseRange(&self.key[..start], &self.key))
     }
 
-    fn queue(&mut self, name: &[u8], rows: &QueueRows) -> Result<(), E> {
+    /// Writes a queue's finished ids and tasks. Erases removed tasks with consecutive ids as one
+    /// range.
+    fn write_queue(&mut self, name: &[u8], rows: &QueueRows) -> Result<(), E> {
         if rows.replaces_finished {
-            self.key(FINISHED, Some(name), &[])
+            self.build_key(FINISHED, Some(name), &[])
                 .erase_below(&[u64::MAX])?;
         }
 
         for (number, ids) in &rows.finished {
-            self.key(FINISHED, Some(name), &[*number]).set(Some(ids))?;
+            self.build_key(FINISHED, Some(name), &[*number])
+                .write_row(Some(ids))?;
         }
         let runs = rows.tasks.chunk_by(|(id, task), (next_id, next)| {
             let (origin, number) = *id;
@@ -142,21 +146,24 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             let ((_, last), task) = &run[run.len() - 1];
             if first < last {
                 // A range takes a quarter of the time of its single rows.
-                let from = self.key(TASK, Some(name), &[*origin, *first]).key.clone();
-                self.key(TASK, Some(name), &[*origin, *last]);
+                let from = self
+                    .build_key(TASK, Some(name), &[*origin, *first])
+                    .key
+                    .clone();
+                self.build_key(TASK, Some(name), &[*origin, *last]);
                 (self.write)(Write::EraseRange(&from, &self.key))?;
             }
-            self.key(TASK, Some(name), &[*origin, *last])
-                .set(task.as_ref())?;
+            self.build_key(TASK, Some(name), &[*origin, *last])
+                .write_row(task.as_ref())?;
         }
 
         Ok(())
     }
 
-    fn partitions(&mut self, all: &BTreeMap<PartitionId, PartitionRows>) -> Result<(), E> {
+    fn write_partitions(&mut self, all: &BTreeMap<PartitionId, PartitionRows>) -> Result<(), E> {
         for (partition, rows) in all.iter().filter(|(_, rows)| !rows.keeps_seen) {
-            self.key(SEEN, None, &[partition.get().into()])
-                .set(rows.seen.as_ref().map(|it| (it, &it.ancestry)).as_ref())?;
+            self.build_key(SEEN, None, &[partition.get().into()])
+                .write_row(rows.seen.as_ref().map(|it| (it, &it.ancestry)).as_ref())?;
         }
 
         // Sort the topics like their database keys, so that the writes to one database page follow
@@ -166,11 +173,11 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
 
         for (name, topic) in topics {
             let end = topic.stay_from.map_or(vec![u64::MAX; 4], numbers);
-            self.key(ENTRY, Some(name), &[]).erase_below(&end)?;
+            self.build_key(ENTRY, Some(name), &[]).erase_below(&end)?;
             for (rank, entry) in &topic.entries {
-                self.key(ENTRY, Some(name), &numbers(*rank));
+                self.build_key(ENTRY, Some(name), &numbers(*rank));
                 let shown = entry.shown.unwrap_or(ALL_SHOWN);
-                self.set(Some(&(entry, shown, entry.fingerprint)))?;
+                self.write_row(Some(&(entry, shown, entry.fingerprint)))?;
             }
         }
 
@@ -194,27 +201,33 @@ impl Rows {
         let key = Vec::new();
         let value = Vec::new();
         let mut writer = Writer { key, value, write };
-        writer.key(HEADER, None, &[]);
+        writer.build_key(HEADER, None, &[]);
         match &self.header.extension {
-            Some(extension) => writer.set(Some(&(&self.header, extension)))?,
-            None => writer.set(Some(&self.header))?,
+            Some(extension) => writer.write_row(Some(&(&self.header, extension)))?,
+            None => writer.write_row(Some(&self.header))?,
         }
 
         for (scope, ms) in &self.horizons {
-            writer.key(HORIZON, None, &[scope.0]).set(ms.as_ref())?;
+            writer
+                .build_key(HORIZON, None, &[scope.0])
+                .write_row(ms.as_ref())?;
         }
         if self.groups.is_some() {
-            writer.key(GROUPS, None, &[]).set(self.groups.as_ref())?;
+            writer
+                .build_key(GROUPS, None, &[])
+                .write_row(self.groups.as_ref())?;
         }
         for (name, rows) in &self.queues {
-            writer.queue(name, rows)?;
+            writer.write_queue(name, rows)?;
         }
-        writer.partitions(&self.partitions)?;
+        writer.write_partitions(&self.partitions)?;
         if let Some(first) = self.recent_from {
-            writer.key(RECENT, None, &[]).erase_below(&[first])?;
+            writer.build_key(RECENT, None, &[]).erase_below(&[first])?;
         }
         for (number, ids) in &self.recent {
-            writer.key(RECENT, None, &[*number]).set(Some(ids))?;
+            writer
+                .build_key(RECENT, None, &[*number])
+                .write_row(Some(ids))?;
         }
         Ok(())
     }

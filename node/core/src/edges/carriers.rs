@@ -81,13 +81,15 @@ impl Carriers {
             let until = context.now + CARRIER_LIFETIME;
             let is_new = self.all.insert(carrier.clone(), until).is_none();
             if is_new {
-                self.fence(context, carrier, &mut own);
+                self.fence_replaced(context, carrier, &mut own);
             }
         }
         own
     }
 
-    fn fence(&self, context: &mut Context<'_>, mut end: Carrier, own: &mut Vec<ClientId>) {
+    /// Makes the router ignore the internal clients that a newer epoch has replaced, among those
+    /// with the same rule and edge as `end`. Adds the newly fenced clients of this node to `own`.
+    fn fence_replaced(&self, context: &mut Context<'_>, mut end: Carrier, own: &mut Vec<ClientId>) {
         end.epoch.number = u64::MAX;
         end.node = u64::MAX;
         end.client = u32::MAX;
@@ -125,6 +127,8 @@ impl Carriers {
         }
     }
 
+    /// Periodically announces this node's carriers again, and forgets and unfences the expired
+    /// ones.
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         if context.now < self.next_renewal {
             return;

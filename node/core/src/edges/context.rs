@@ -147,6 +147,7 @@ impl Context<'_> {
         self.base.context.outputs.push_back(output);
     }
 
+    /// Queues a packet for an uplink connection. Does nothing if that connection is closed.
     pub(super) fn write(&mut self, connection: ClientId, packet: &Packet) {
         if let Some((packets, bytes)) = self.common.unwritten.get_mut(&connection) {
             let length = encoded_bytes(packet);

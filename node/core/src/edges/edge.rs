@@ -159,6 +159,8 @@ impl Edge {
         self.share_uplink(context);
     }
 
+    /// Handles a packet from the hub, on the current uplink or on another one that is open during a
+    /// move.
     pub(super) fn handle_packet(
         &mut self,
         context: &mut Context<'_>,
@@ -221,7 +223,7 @@ impl Edge {
         }
         if let Some((_, (name, terms))) = holder {
             self.name.clone_from(name);
-            self.rules.follow(context, &terms.topics);
+            self.rules.apply_hub_rules(context, &terms.topics);
         }
         self.sessions.set_route(
             holder.map(|(node, (_, terms))| (node, Rc::new(terms.clone()))),
@@ -231,6 +233,8 @@ impl Edge {
         self.review_now(context);
     }
 
+    /// Handles a notice from another node of this edge. Ignores steps of uplink sessions that claim
+    /// to come from the hub, unless `peer` holds the uplink.
     pub(super) fn handle_notice(
         &mut self,
         context: &mut Context<'_>,
@@ -285,7 +289,7 @@ impl Edge {
             Notice::LateGroups => messages::doubt_unstored(context),
             Notice::Flush(number) => self.flushes.handle_question(peer, number),
             Notice::Flushed(number, is_partial) => self.flushes.handle_answer(number, is_partial),
-            Notice::Clock(readings) => self.clock.adopt(context, peer, &readings),
+            Notice::Clock(readings) => self.clock.handle_readings(context, peer, &readings),
             _ => {}
         }
         self.wake();
@@ -299,14 +303,16 @@ impl Edge {
         messages: &mut Vec<Grouped>,
     ) {
         let offset = self.keeper.stored_offset();
-        write::redirect(context, messages, &self.rules, &mut self.clock, offset);
+        write::redirect_to_outbox(context, messages, &self.rules, &mut self.clock, offset);
     }
 
+    /// Runs the timers of all parts of the edge, and shares this node's backlog. Refuses the uplink
+    /// while the edge's nodes disagree.
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         context.base.patterns.queues.note_time(context.now);
         self.review.is_needed |= self.facts.handle_tick(context.base);
         self.messages
-            .review(context, &mut self.facts, self.rules.local());
+            .sync_demand(context, &mut self.facts, self.rules.local());
         self.follow_holder(context, None);
         self.sessions.handle_tick(context.now);
         self.proxies.wake_all();
@@ -324,7 +330,7 @@ impl Edge {
             self.keeper
                 .handle_tick(context, &mut self.sessions, &mut self.rules, &self.clock);
         self.requests
-            .review(context, &mut self.facts, &self.sessions, self.rules.local());
+            .update_services(context, &mut self.facts, &self.sessions, self.rules.local());
 
         let backlog = self.own_backlog(context.base);
         self.facts.share(context, Fact::Backlog(backlog));
@@ -372,7 +378,7 @@ impl Edge {
         self.former_requests
             .extend(self.requests.take_former(sessions));
         self.former_requests
-            .retain_mut(|it| it.finish(context, sessions, rules.local()));
+            .retain_mut(|it| it.advance_draining(context, sessions, rules.local()));
         self.requests.advance(context, sessions, rules.local());
         self.outboxes.advance(context, sessions, rules.local());
         self.review.is_needed |= self
@@ -381,7 +387,7 @@ impl Edge {
         self.review.is_needed |= self.topics.advance(context, sessions, rules);
         if self.messages.advance(context, sessions) {
             self.messages
-                .review(context, &mut self.facts, rules.local());
+                .sync_demand(context, &mut self.facts, rules.local());
         }
 
         let last_get = self.proxies.last_get();
@@ -410,15 +416,15 @@ impl Edge {
         self.facts
             .share(context, Fact::Wanted(own.limited(MAX_PREFIXES)));
         self.requests
-            .review(context, &mut self.facts, &self.sessions, local);
+            .update_services(context, &mut self.facts, &self.sessions, local);
         self.messages.follow_hub(&self.sessions);
         if let Some(terms) = self.sessions.terms() {
             let allowed = terms.allowed(Right::Publish).clone();
             context.base.patterns.router.storing().allowed = Some(allowed);
         }
 
-        self.messages.review(context, &mut self.facts, local);
-        let wanted = self.facts.wanted();
+        self.messages.sync_demand(context, &mut self.facts, local);
+        let wanted = self.facts.wanted_prefixes();
         let [subscribed, mirrored] = [&wanted, &self.keeper.mirrored()].map(|all| {
             let unfetched = all.iter().filter(|it| !self.fetched.contains_key(*it));
             Prefixes::from_iter(unfetched.cloned())
@@ -427,11 +433,13 @@ impl Edge {
             self.lingering.note_confirmed();
         }
 
-        let lingering = self.lingering.review(subscribed, &mirrored, context.now);
+        let lingering = self
+            .lingering
+            .update_subscribed(subscribed, &mirrored, context.now);
         if let Some(terms) = self.sessions.terms() {
             let plain = wanted.iter().filter(|it| !self.rules.hub().keeps_all(it));
             self.topics
-                .set_wanted(permitted(&plain.cloned().collect(), terms));
+                .set_wanted(permitted_prefixes(&plain.cloned().collect(), terms));
             self.keeper
                 .set_wanted(&wanted.or(&lingering), terms, self.rules.hub());
         }
@@ -448,7 +456,7 @@ impl Edge {
 /// The prefixes that the edge subscribes to at the hub to get the `wanted` topics, within the
 /// edge's rights. They use less than half of the hub's limit on subscriptions, because the old and
 /// the new prefixes are both subscribed during a change.
-fn permitted(wanted: &Prefixes, terms: &Terms) -> Rc<Prefixes> {
+fn permitted_prefixes(wanted: &Prefixes, terms: &Terms) -> Rc<Prefixes> {
     let allowed = terms.allowed(Right::Subscribe);
     let limited = wanted
         .and(allowed)

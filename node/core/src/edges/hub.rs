@@ -101,6 +101,7 @@ impl Hub {
         self.roster.forget(context, name)
     }
 
+    /// Merges what another node of the hub reports about edges and subscribers.
     pub(super) fn handle_notice(
         &mut self,
         context: &mut Context<'_>,
@@ -152,6 +153,8 @@ impl Hub {
         self.review.is_needed = true;
     }
 
+    /// Reacts to the inputs that affect uplinks. Unlike an edge, the hub withholds none of them
+    /// from the patterns.
     pub(super) fn observe(&mut self, context: &mut Context<'_>, input: &Input<'_>) {
         match input {
             Input::Unsubscribe(..) | Input::ClientClosed(_) => self.note_change(),
@@ -162,7 +165,7 @@ impl Hub {
             // Close the uplink, so that the edge reconnects with its new rights.
             Input::ClientAllowed(client, _) if self.connections.contains_key(client) => {
                 for id in self.connections[client].sessions.clone() {
-                    self.end(context, id);
+                    self.end_session(context, id);
                 }
                 self.disconnect(context, *client);
                 context.output(Output::CloseClient(*client));
@@ -191,6 +194,8 @@ impl Hub {
         self.roster.note_offline(context, client, &connection);
     }
 
+    /// Handles a packet from an edge. The first one must be a `Hello`. After an error, the caller
+    /// must close the connection.
     pub(super) fn handle_packet(
         &mut self,
         context: &mut Context<'_>,
@@ -224,11 +229,11 @@ impl Hub {
             (Packet::Aliases(mut names), Some(edge)) => {
                 names.retain(|it| it.len() <= MAX_NAME_BYTES);
                 edge.aliases = names.iter().take(MAX_ALIASES).cloned().collect();
-                self.custodies.judge(context, connection);
+                self.custodies.check_for_loss(context, connection);
             }
             (Packet::Custody(custody), Some(_)) => {
                 connection.custody = Some(custody);
-                self.custodies.judge(context, connection);
+                self.custodies.check_for_loss(context, connection);
             }
             (Packet::Pings(every), Some(_)) => {
                 connection.pings = Pings::new(every);
@@ -243,7 +248,7 @@ impl Hub {
             (Packet::Gone(node), Some(_)) => {
                 let sessions = connection.sessions.range((node, 0)..=(node, u64::MAX));
                 for id in sessions.copied().collect::<Vec<_>>() {
-                    self.end(context, id);
+                    self.end_session(context, id);
                 }
             }
             // Refuse an edge node that is also a member of this hub: messages would loop for ever.
@@ -279,7 +284,7 @@ impl Hub {
                 return Some(Output::Denied(connection?, right, name));
             }
             Output::Slow(_, change) => return Some(Output::Slow(connection?, change)),
-            Output::CloseClient(_) => self.end(context, id),
+            Output::CloseClient(_) => self.end_session(context, id),
             _ => {
                 self.due.insert(id);
             }
@@ -313,7 +318,7 @@ impl Hub {
             .map(|it| it.advance(context, &self.rules, &mut self.published, is_reviewed))
         {
             Some(Ok(true)) => self.note_change(),
-            Some(Err(Broken)) => self.end(context, id),
+            Some(Err(Broken)) => self.end_session(context, id),
             Some(Ok(false)) | None => {}
         }
 
@@ -322,12 +327,14 @@ impl Hub {
             .get(&id)
             .is_some_and(|it| it.is_over(context.base))
         {
-            self.end(context, id);
+            self.end_session(context, id);
         }
         self.check_growth(context);
         true
     }
 
+    /// Runs the timers of all parts of the hub. Closes silent connections, and ends the uplink
+    /// sessions that were not resumed in time.
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         let now = context.now;
         self.restore_edges(context);
@@ -360,7 +367,7 @@ impl Hub {
                 .is_some_and(|at| at + resumable_for <= now)
         });
         for id in expired.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.end(context, id);
+            self.end_session(context, id);
         }
         for (id, session) in &self.sessions {
             if session.is_waiting() {

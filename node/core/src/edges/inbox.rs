@@ -60,6 +60,8 @@ impl Inbox {
         length.map(|it| HEADER_BYTES.saturating_add(it as usize))
     }
 
+    /// Appends received bytes, and splits them into frames. A piece can end anywhere within a
+    /// frame.
     pub(super) fn add(&mut self, mut piece: &[u8]) {
         while !piece.is_empty() {
             let missing = self.next_length().unwrap_or(HEADER_BYTES) - self.partial.len();
@@ -78,6 +80,8 @@ impl Inbox {
         }
     }
 
+    /// Takes the next complete frame, or the rest of one that was partly taken. Fails if the frame
+    /// cannot be decoded.
     pub(super) fn take(&mut self) -> Result<Option<Frame>, Broken> {
         if !self.rest.is_empty() {
             return Ok(Some(Frame::Messages(std::mem::take(&mut self.rest))));

@@ -58,13 +58,13 @@ impl Interest {
     /// changed and the previous request is answered.
     pub(super) fn update(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
         if self.is_behind(wanted) {
-            self.ask(wanted, stream);
+            self.request_subscriptions(wanted, stream);
         }
     }
 
     /// Asks the other side of the uplink to subscribe to `wanted` and confirm that, even if nothing
     /// has changed. Does nothing while an earlier request is unanswered.
-    pub(super) fn ask(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
+    pub(super) fn request_subscriptions(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
         if !self.is_waiting {
             self.is_waiting = true;
             let added = wanted.without(&self.asked);
@@ -106,6 +106,8 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
+    /// Opens an internal client, and subscribes it to the system topics that confirm subscriptions
+    /// and report dropped messages.
     pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
         let client = context.open(ClientKind::Publisher, owner);
         for topic in [&b"$zmesh.ready"[..], b"$zmesh.dropped"] {

@@ -54,6 +54,7 @@ impl Lanes {
         total <= MAX_BYTES || total - first.fold(bytes, usize::max) <= MAX_BYTES
     }
 
+    /// Appends a frame to the lane `name`. A new lane gets the last turn.
     pub(super) fn add(&mut self, name: &[u8], frame: &Frame) {
         let lane = match self.all.entry(Bytes::copy_from_slice(name)) {
             Entry::Occupied(lane) => lane.into_mut(),

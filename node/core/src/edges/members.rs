@@ -30,6 +30,8 @@ const MAX_CARRIERS: usize = 256;
 pub(super) struct Members(BTreeMap<Instance, VecDeque<Notice>>);
 
 impl Members {
+    /// Queues a notice for another node of this mesh. Some kinds replace or extend a waiting
+    /// notice. If [`MAX_WAITING`] notices wait, most kinds are dropped.
     pub(super) fn send(&mut self, base: &mut Base, to: Instance, mut notice: Notice) {
         let waiting = self.0.entry(to).or_default();
         match &mut notice {
@@ -63,6 +65,7 @@ impl Members {
         base.context.outputs.push_back(Output::Link(to));
     }
 
+    /// Queues a notice for all live peers.
     pub(super) fn broadcast(&mut self, base: &mut Base, notice: &Notice) {
         let mut peers: BTreeSet<_> = base.mesh().live().iter().copied().collect();
         // Send these kinds of notices also to nodes that are reported dead. Such a node may return

@@ -18,7 +18,7 @@ pub(super) struct Steady {
 }
 
 impl Steady {
-    pub(super) fn watch(&mut self, base: &Base, now: Time) {
+    pub(super) fn detect_jump(&mut self, base: &Base, now: Time) {
         let start = base.values().clock_start().get();
         if start.abs_diff(self.start) > CLOCK_JITTER_NANOS || base.disk.is_restoring() {
             let stamp = start.saturating_add(now.as_nanos() as u64);

@@ -74,6 +74,7 @@ impl HubRules {
         }
     }
 
+    /// The hub's merged topic rules, in the form that is sent to edges.
     pub(super) fn of(hub: &Base) -> Self {
         let protected = hub.rules.protected();
         let convert = |rule: &TopicRule| HubRule {
@@ -128,7 +129,7 @@ impl HubRules {
 
     /// Combines the hub's rules with an edge's `own` rules, which apply to `local` topics and where
     /// the hub has no rule.
-    pub(super) fn with(&self, own: &[TopicRule], local: &Prefixes) -> Vec<TopicRule> {
+    pub(super) fn combined_with(&self, own: &[TopicRule], local: &Prefixes) -> Vec<TopicRule> {
         let count = |rule: &HubRule| self.all.iter().filter(|it| *it == rule).count();
         let mut seen = BTreeSet::new();
         let of_hub = self

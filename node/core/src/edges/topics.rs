@@ -117,7 +117,7 @@ struct Gaps {
 
 impl Gaps {
     /// Returns whether a loss of messages must be reported now. If so, it counts as reported.
-    fn take(&mut self, now: Time) -> bool {
+    fn take_due_report(&mut self, now: Time) -> bool {
         let is_due = self.is_pending && self.not_before <= now;
         if is_due {
             self.is_pending = false;
@@ -248,14 +248,14 @@ impl Topics {
             }
         }
 
-        if self.outgoing.take(context.now) {
+        if self.outgoing.take_due_report(context.now) {
             stream.send(&Frame::Gap);
         }
         has_confirmed
     }
 
     fn report_gap(&mut self, context: &mut Context<'_>, wanted: &Prefixes) {
-        if self.incoming.take(context.now) {
+        if self.incoming.take_due_report(context.now) {
             context.report_gap(wanted, self.client());
         }
     }

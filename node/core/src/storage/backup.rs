@@ -47,6 +47,8 @@ pub struct Added {
 }
 
 impl BackupPage {
+    /// Reads the page of this node's backup that begins at `cursor`, which is empty for the first
+    /// page. All tasks come before the topics. Fails if the cursor is malformed.
     pub(crate) fn read(
         queues: &Queues,
         values: &LastValues,

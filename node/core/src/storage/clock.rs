@@ -59,6 +59,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
+    /// Continues from the `stored` clocks, or starts new ones if the disk has none.
     pub(super) fn new(stored: Clocks, wall: Time, now: Time) -> Self {
         let opened = if stored == Clocks::default() {
             Clocks::new(wall)
@@ -115,7 +116,7 @@ impl Clock {
     /// Estimates how long this node was down since it wrote the header `stored`, and adds that to
     /// the clock for delays and expiry. `mesh` is the current reading of the shared clock that
     /// advances while any member runs. `heard` has the peers that have reported that clock.
-    pub(super) fn resume(
+    pub(super) fn add_downtime(
         &mut self,
         stored: &Header,
         mut heard: impl Iterator<Item = Instance>,
@@ -133,7 +134,7 @@ impl Clock {
             ..EARLIEST_WALL_MS => 0,
             _ => since(own.min(others)),
         };
-        let ran = self.counted(MeshTime::of(stored), mesh, agreed_ms, now);
+        let ran = self.peer_uptime_ms(MeshTime::of(stored), mesh, agreed_ms, now);
         // Limit the estimated downtime to what the wall clocks show. The estimate comes from the
         // members' shared uptime clock, which jumps forward when they meet a mesh that has run for
         // longer.
@@ -159,7 +160,7 @@ impl Clock {
     ///
     /// A member cannot tell a pause from a jump of its clock. So the members' pauses raise the
     /// result at most to `agreed_ms`, the downtime that the wall clocks show.
-    fn counted(&self, stored: MeshTime, mesh: MeshTime, agreed_ms: u64, now: Time) -> u64 {
+    fn peer_uptime_ms(&self, stored: MeshTime, mesh: MeshTime, agreed_ms: u64, now: Time) -> u64 {
         let ran = self.at_opening(mesh.ms, now).saturating_sub(stored.ms);
         let awake = self
             .at_opening(mesh.awake_ms(), now)

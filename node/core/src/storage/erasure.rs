@@ -24,7 +24,7 @@ impl Erasure {
     }
 
     /// Returns whether the disk must now remember or forget a loss.
-    pub(super) fn review(&mut self, loss: OwnLoss) -> bool {
+    pub(super) fn update_own_loss(&mut self, loss: OwnLoss) -> bool {
         let before = self.own_loss.replace(loss).unwrap_or(OwnLoss::Settled);
         let has_changed = match loss {
             OwnLoss::Undecided => before == OwnLoss::Reported,

@@ -40,6 +40,8 @@ pub(super) struct Groups {
 }
 
 impl Groups {
+    /// Decodes the stored list of groups. It also holds the known edges and other marks, which are
+    /// told apart by their prefixes.
     pub(super) fn new(mut names: Vec<Vec<u8>>) -> Self {
         let edges = names
             .extract_if(.., |it| it.starts_with(EDGE))

@@ -79,7 +79,7 @@ impl Members {
         if live == self.live {
             return false;
         }
-        self.remember(clocks);
+        self.update_remembered(clocks);
         self.met.extend(live.clone());
         self.live = live;
         true
@@ -147,11 +147,11 @@ impl Members {
     /// Updates and returns the members to list in the disk's header, each with the time when it was
     /// last seen alive. This node waits for them at its next start.
     pub(super) fn for_header(&mut self, clocks: Clocks) -> BTreeMap<String, u64> {
-        self.remember(clocks);
+        self.update_remembered(clocks);
         self.remembered.clone()
     }
 
-    fn remember(&mut self, clocks: Clocks) {
+    fn update_remembered(&mut self, clocks: Clocks) {
         let members = &mut self.remembered;
         members.retain(|_, at| clocks.running < at.saturating_add(millis(MEMBER_REMEMBERED_FOR)));
         for name in self.live.keys() {

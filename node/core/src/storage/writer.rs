@@ -175,6 +175,8 @@ impl Storage {
         Some(Output::Disk)
     }
 
+    /// Takes the next batch of changes for the disk, and begins to wait for its sync. Returns
+    /// `None` unless the driver was notified of a batch.
     pub(super) fn take_batch(
         &mut self,
         context: &Context,
@@ -219,7 +221,7 @@ impl Storage {
     /// Writes a batch soon if the disk must remember or forget a loss, because the whole mesh can
     /// stop at any moment.
     pub(super) fn review_loss(&mut self, loss: OwnLoss, now: Time) {
-        if self.erasure.review(loss) {
+        if self.erasure.update_own_loss(loss) {
             self.header_at = now;
         }
     }
@@ -237,6 +239,7 @@ impl Storage {
         }
     }
 
+    /// Collects the changed rows of all patterns into a batch, under a new header.
     fn take_changes(
         &mut self,
         context: &Context,
@@ -301,6 +304,8 @@ impl Storage {
         }
     }
 
+    /// Tells the patterns that the batch being written is on the disk. Does nothing if no batch is
+    /// being written.
     pub(super) fn handle_synced(&mut self, mesh: &Mesh, patterns: &mut Patterns, now: Time) {
         if matches!(self.phase, Phase::Writing(_)) {
             self.phase = Phase::Idle;
@@ -459,7 +464,7 @@ impl Storage {
         let time = horizon.clock(now);
         let wall = patterns.values.wall(now);
         self.clock
-            .resume(&start.rows().header, start.heard(), time, wall, now);
+            .add_downtime(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);
 
         // If stored rows were set aside as too old, clear the list of members whose acked data is

@@ -93,7 +93,7 @@ impl Answers {
             return;
         }
         if let Some(answer) = self.open.get_mut(&from).filter(|it| it.term == term) {
-            return answer.repeat(context, from);
+            return answer.handle_repeated_claim(context, from);
         }
 
         let mut answer = Answer {
@@ -149,11 +149,18 @@ impl Answers {
 
     /// Sends this node's copies of the `wanted` partitions before its other copies, because reads
     /// or writes wait for them at the new owner `from`.
-    pub(super) fn hurry(&mut self, context: &mut Context, from: Instance, wanted: &PartitionSet) {
+    pub(super) fn prioritize(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        wanted: &PartitionSet,
+    ) {
         if let Some(answer) = self.open.get_mut(&from) {
             for partition in wanted.and(&answer.pending).iter() {
                 answer.hurried.insert(partition);
-                context.transfers.hurry(from, Purpose::Offer(partition));
+                context
+                    .transfers
+                    .prioritize(from, Purpose::Offer(partition));
             }
         }
     }
@@ -161,7 +168,7 @@ impl Answers {
     /// Tells a new owner which of the copies that it awaits from this node have no topic with
     /// `prefix`, so that a read of that prefix need not wait for them. If only a few copies have
     /// such topics, sends those first.
-    pub(super) fn search(
+    pub(super) fn handle_search(
         &mut self,
         context: &mut Context,
         copies: &Copies,
@@ -185,7 +192,7 @@ impl Answers {
             Message::Searched(term, prefix, without_matches.collect()),
         );
         if found.len() <= MAX_HURRIED {
-            self.hurry(context, from, &found);
+            self.prioritize(context, from, &found);
         }
     }
 
@@ -223,7 +230,7 @@ impl Answer {
     /// Handles a new owner's repeated claim. Schedules a reply, to show that this node is not cut
     /// off. Also queues the outstanding copies again: this node may have sent only a copy's digest,
     /// and the owner's reply to that may be lost.
-    fn repeat(&mut self, context: &mut Context, to: Instance) {
+    fn handle_repeated_claim(&mut self, context: &mut Context, to: Instance) {
         if context.is_sending_copies(to) {
             return;
         }
@@ -234,7 +241,7 @@ impl Answer {
             }
         }
         for purpose in self.hurried.and(&self.pending).iter().map(Purpose::Offer) {
-            context.transfers.hurry(to, purpose);
+            context.transfers.prioritize(to, purpose);
         }
     }
 }
@@ -256,7 +263,7 @@ mod tests {
             hurried: [PartitionId::new(7)].into_iter().collect(),
             ..Answer::default()
         };
-        answer.repeat(&mut context, to);
+        answer.handle_repeated_claim(&mut context, to);
         assert_eq!(
             context.transfers.take(to).map(|it| it.0),
             Some(Purpose::Offer(PartitionId::new(7)))

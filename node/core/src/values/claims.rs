@@ -117,6 +117,8 @@ impl Claims {
         }
     }
 
+    /// Claims `partitions` in a new term, and asks all live peers for their copies. This replaces
+    /// the current claim.
     fn begin(&mut self, context: &mut Context, partitions: PartitionSet) {
         self.term = self.term.saturating_add(1);
         self.current = self.term;
@@ -189,7 +191,7 @@ impl Claims {
             context.mesh.live().contains(node) && !partitions.is_empty()
         });
         if self.remind_at <= context.now {
-            self.remind(context);
+            self.resend_unanswered(context);
         }
         if self.is_open() && context.awake_time() >= self.heard_at + CLAIM_TIMEOUT {
             for (node, pending) in std::mem::take(&mut self.waiting) {
@@ -203,7 +205,7 @@ impl Claims {
         }
     }
 
-    fn remind(&mut self, context: &mut Context) {
+    fn resend_unanswered(&mut self, context: &mut Context) {
         for ((node, term), partitions) in self.unanswered.clone() {
             if context.mesh.is_answering(node) {
                 self.remind_at = self.remind_at.max(context.now + CLAIM_RETRY_AFTER);
@@ -250,13 +252,13 @@ impl Claims {
         pending.partitions.subtract(granted);
         if !pending.has_begun {
             pending.has_begun = true;
-            pending.hurry(context, from, &self.hurried);
+            pending.prioritize(context, from, &self.hurried);
         }
     }
 
     /// Asks the peers to send their copies of these partitions first, because reads or writes wait
     /// for them.
-    pub(super) fn hurry(
+    pub(super) fn prioritize(
         &mut self,
         context: &mut Context,
         partitions: impl Iterator<Item = PartitionId>,
@@ -270,7 +272,7 @@ impl Claims {
 
         for (node, pending) in &self.waiting {
             if pending.has_begun {
-                pending.hurry(context, *node, &new);
+                pending.prioritize(context, *node, &new);
             }
         }
     }
@@ -278,7 +280,7 @@ impl Claims {
     /// Returns the claimed partitions in `among` for which no peer will still send a topic with
     /// `prefix`, so that a read need not wait for them. Asks the peers with outstanding copies
     /// about the prefix, unless they were asked before.
-    pub(super) fn search(
+    pub(super) fn partitions_without(
         &mut self,
         context: &mut Context,
         prefix: &[u8],
@@ -453,7 +455,7 @@ impl Claims {
 }
 
 impl PendingAnswer {
-    fn hurry(&self, context: &mut Context, node: Instance, wanted: &PartitionSet) {
+    fn prioritize(&self, context: &mut Context, node: Instance, wanted: &PartitionSet) {
         let wanted = wanted.and(&self.partitions);
         if !wanted.is_empty() {
             context.send(node, Message::Hurry(wanted));

@@ -204,7 +204,7 @@ impl Copies {
         let partition = arrival.record.partition();
         let log = self.logs.get_or_default(partition);
         let has_failed = arrival.has_failed(&mut self.values, log);
-        let (mut record, stamp) = arrival.place(context, &mut self.values, log);
+        let (mut record, stamp) = arrival.choose_stamp(context, &mut self.values, log);
         // Decide here whether this is a publisher's resend. Its key may have expired by the time
         // that a slow replica, or this node after that replica's ack, stores the record.
         let is_resend = self.values.knows_original(&record, context.now);

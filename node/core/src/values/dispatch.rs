@@ -49,9 +49,9 @@ impl LastValues {
                 self.check_claims();
             }
             Message::Hurry(wanted) => self.handle_hurry(from, &wanted),
-            Message::Search(term, prefix) => {
-                self.answers.search(context, copies, from, term, prefix)
-            }
+            Message::Search(term, prefix) => self
+                .answers
+                .handle_search(context, copies, from, term, prefix),
             Message::Searched(term, prefix, without_matches) => {
                 claims.handle_searched(from, term, prefix, without_matches);
                 self.fetches.retry(context, copies, claims);
@@ -72,7 +72,7 @@ impl LastValues {
             Message::Overwritten(partition, topics) => {
                 let is_new = copies.values_mut().merge_known(partition, topics, now);
                 if is_new && !offers.parked().contains(partition) {
-                    self.spread(partition);
+                    self.propagate_copy(partition);
                 }
             }
             Message::AskOffered(number, asked) => self.handle_ask_offered(from, number, &asked),
@@ -99,6 +99,7 @@ impl LastValues {
         self.offers.send_due(&mut self.context, &self.copies);
     }
 
+    /// Answers a peer that claims partitions as their new owner, and asks for this node's copies.
     pub(super) fn handle_claim(&mut self, from: Instance, term: Term, claimed: PartitionSet) {
         let context = &mut self.context;
         let copies = &mut self.copies;
@@ -115,7 +116,7 @@ impl LastValues {
     }
 
     fn handle_hurry(&mut self, from: Instance, wanted: &PartitionSet) {
-        self.answers.hurry(&mut self.context, from, wanted);
+        self.answers.prioritize(&mut self.context, from, wanted);
         for partition in wanted.iter() {
             self.copies.values_mut().hurry_rows(partition);
         }
@@ -204,9 +205,9 @@ impl LastValues {
 
         let is_claimed = self.claims.contains(partition);
         let wanted = offer.filter(|_| context.mine.contains(partition));
-        let is_skipped = self
-            .room
-            .skip(copies, &mut received, wanted, context.awake_time());
+        let is_skipped =
+            self.room
+                .discard_if_too_large(copies, &mut received, wanted, context.awake_time());
         match offer {
             Some(offer) => {
                 let offer = (!is_skipped).then_some(offer);

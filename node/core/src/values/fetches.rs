@@ -99,6 +99,8 @@ impl Fetches {
         }
     }
 
+    /// Answers a request for last values with one page, or holds it back while those values may
+    /// still be moving to this node.
     fn answer(
         &mut self,
         context: &mut Context,
@@ -112,7 +114,7 @@ impl Fetches {
             .partitions_with(&fetch.prefix, &fetch.partitions);
         self.budget.spend(work);
 
-        let mut wanted = readable(context, copies, claims, &fetch, &found);
+        let mut wanted = readable_partitions(context, copies, claims, &fetch, &found);
         let may_get_others = context.may_get(&fetch.partitions.without(&wanted));
         let is_get = fetch.id.kind() == FetchKind::Get;
         let may_be_outdated = if is_get {
@@ -154,7 +156,7 @@ impl Fetches {
 /// transfers of the copies that the request waits for.
 ///
 /// `found` has the partitions in which this node's own copy may have a matching topic.
-fn readable(
+fn readable_partitions(
     context: &mut Context,
     copies: &Copies,
     claims: &mut Claims,
@@ -174,19 +176,19 @@ fn readable(
 
     let needed = moving.and(found);
     if needed.len() <= MAX_HURRIED {
-        claims.hurry(context, needed.without(&owned).iter());
+        claims.prioritize(context, needed.without(&owned).iter());
         for partition in needed.iter() {
             hurry_replica(context, copies.log(partition), partition);
         }
     }
 
     if fetch.partitions.len() == 1 && owned.is_empty() {
-        claims.hurry(context, moving.iter());
+        claims.prioritize(context, moving.iter());
         return readable;
     }
 
     let without_matches = moving.without(found).without(ownership.lacking());
     readable.unite(&without_matches.and(&owned));
-    readable.unite(&claims.search(context, &fetch.prefix, &without_matches));
+    readable.unite(&claims.partitions_without(context, &fetch.prefix, &without_matches));
     readable
 }

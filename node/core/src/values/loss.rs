@@ -18,6 +18,8 @@ pub(super) struct Loss {
 }
 
 impl Loss {
+    /// Gives a noted loss its stamp. The `known` stamp of the same loss is reused, unless the clock
+    /// has changed by more than a correction of drift.
     pub(super) fn date(known: Option<Self>, noted: NotedLoss, clock: &StampClock) -> Self {
         let offset = clock.start();
         let is_steady =

@@ -122,7 +122,7 @@ impl Owner {
             .filter(|key| !claims.contains(key.partition))
             .copied()
             .collect();
-        let mut held = stamping::sorted(free.iter().filter_map(|it| self.held.remove(it)));
+        let mut held = stamping::sorted_by_stamp(free.iter().filter_map(|it| self.held.remove(it)));
         // Put records of departed origins first, so that they overwrite no newer value. Another
         // owner may have acked them long ago.
         held.sort_by_key(|it| context.mesh.is_live(it.record.origin));
@@ -131,6 +131,8 @@ impl Owner {
         }
     }
 
+    /// Adds a record to the log of an owned partition, and passes it on to the replica. If the
+    /// record was finished earlier, only repeats its ack.
     fn add(
         &mut self,
         context: &mut Context,
@@ -278,7 +280,9 @@ impl Owner {
             .log(partition)
             .is_some_and(|it| !it.unfinished.is_empty());
         if has_records || self.syncs.holds_any_ack(partition) {
-            context.transfers.hurry(node, Purpose::Replica(partition));
+            context
+                .transfers
+                .prioritize(node, Purpose::Replica(partition));
         }
     }
 
@@ -521,7 +525,7 @@ pub(super) fn hurry_replica(
     match log.and_then(|it| it.replica) {
         Some(replica) if !replica.is_complete => context
             .transfers
-            .hurry(replica.node, Purpose::Replica(partition)),
+            .prioritize(replica.node, Purpose::Replica(partition)),
         _ => false,
     }
 }

@@ -73,6 +73,7 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
+    /// Prepares the whole copy `all` to be sent in pieces.
     pub(super) fn new(mut all: Part, basis: Option<Basis>, compared: usize) -> Self {
         Self {
             offer: all.offer,
@@ -140,15 +141,22 @@ impl Snapshot {
 /// Shortens `topic` to its first entries, up to the one with which their size reaches `bytes`.
 /// Returns the removed entries, if any.
 fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntries> {
-    let first = topic.entries.iter().position(|entry| {
-        let is_beyond = bytes == 0;
+    let mut count = 0;
+    while bytes > 0
+        && let Some(entry) = topic.entries.get(count)
+    {
         bytes = bytes.saturating_sub(entry.message.len() + MESSAGE_BYTES);
-        is_beyond
-    })?;
-    let entries = topic.entries.drain(..first).collect();
+        count += 1;
+    }
+    if count == topic.entries.len() {
+        return None;
+    }
+
+    let mut rest = std::mem::take(&mut topic.entries);
+    topic.entries = rest.drain(..count).collect();
     Some(TopicEntries {
         name: topic.name.clone(),
-        entries: std::mem::replace(&mut topic.entries, entries),
+        entries: rest,
         ..*topic
     })
 }
@@ -221,7 +229,7 @@ impl Incoming {
             contents: all.contents,
             records: all.unfinished,
             end,
-            is_replica: offer.is_none(),
+            is_replica: is_for_replica(offer),
             basis,
         })
     }
@@ -229,19 +237,22 @@ impl Incoming {
     /// Drops the partly received copies that no longer belong at this node, because their senders
     /// will not finish them.
     pub(super) fn forget_abandoned(&mut self, context: &Context, copies: &Copies) {
-        self.0
-            .retain(|(_, partition), partial| match partial.all.offer {
-                Some(_) => context.mine.contains(*partition) || copies.owns(*partition),
-                None => !copies.owns(*partition),
-            });
+        self.0.retain(|(_, partition), partial| {
+            if is_for_replica(partial.all.offer) {
+                !copies.owns(*partition)
+            } else {
+                context.mine.contains(*partition) || copies.owns(*partition)
+            }
+        });
     }
 
     /// Drops the partly received copies of these partitions from `owner`, which has chosen another
     /// node as their replica.
     pub(super) fn forget_replicas(&mut self, owner: Instance, partitions: &PartitionSet) {
         self.0.retain(|(from, partition), partial| {
-            let is_for_replica = partial.all.offer.is_none();
-            let is_dismissed = *from == owner && is_for_replica && partitions.contains(*partition);
+            let is_dismissed = *from == owner
+                && is_for_replica(partial.all.offer)
+                && partitions.contains(*partition);
             !is_dismissed
         });
     }
@@ -249,6 +260,11 @@ impl Incoming {
     pub(super) fn forget_gone(&mut self, context: &mut Context) {
         self.0.retain(|(node, _), _| !context.is_long_gone(*node));
     }
+}
+
+/// Whether a copy goes to the partition's replica. Only copies for the owner have an offer number.
+fn is_for_replica(offer: Option<OfferSeq>) -> bool {
+    offer.is_none()
 }
 
 /// Whether the partition ids and sequence numbers in a received copy are valid. A peer has sent

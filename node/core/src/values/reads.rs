@@ -54,6 +54,7 @@ impl LastValues {
         }
     }
 
+    /// Answers a read of one topic, or lets it wait for at most its `wait_ms`.
     pub(super) fn handle_read(&mut self, from: Instance, read: Read) {
         self.activate();
         let partition = PartitionId::of_topic(&read.topic);
@@ -131,7 +132,7 @@ impl LastValues {
         let copies = &mut self.copies;
         if !copies.owns(partition) {
             if context.mine.contains(partition) {
-                self.claims.hurry(context, std::iter::once(partition));
+                self.claims.prioritize(context, std::iter::once(partition));
             }
             return false;
         }

@@ -19,6 +19,12 @@ use crate::output::Output;
 use crate::wire::values::{Contents, Message};
 use crate::wire::{OfferSeq, PartitionId};
 
+/// An owner accepts copies until its values fill the memory limit divided by this number.
+const OWNER_MEMORY_DIVISOR: usize = 3;
+
+/// Like [`OWNER_MEMORY_DIVISOR`], for the copies that this node gets as a replica.
+const REPLICA_MEMORY_DIVISOR: usize = 4;
+
 /// The partitions whose values this node could not accept from a peer, for lack of memory.
 ///
 /// Invariant: `Ownership::lacking` has exactly these partitions, and makes their readers wait.
@@ -72,6 +78,37 @@ impl Skipped {
             .from
             .is_some_and(|it| !context.mesh.live().contains(&it));
     }
+
+    /// Stops waiting for the peers that will not resend their copies of `partition` here.
+    fn forget_gone_senders(&mut self, context: &Context, partition: PartitionId) {
+        // A peer does not resend its copy if it has gone, or the ring no longer assigns the
+        // partition to this node.
+        let is_mine = context.mine.contains(partition);
+        self.holders
+            .retain(|node| is_mine && context.mesh.live().contains(node));
+
+        // If the mesh already reports that data may be missing, stop waiting for values whose
+        // sender has gone. Readers then get the available values and an error.
+        if context.mesh.coverage() == Coverage::Partial {
+            self.give_up(context);
+        }
+    }
+
+    /// Whether this node still waits for the values of `partition` that did not fit into memory.
+    fn is_awaited(
+        &self,
+        context: &Context,
+        copies: &Copies,
+        parked: &Parked,
+        partition: PartitionId,
+    ) -> bool {
+        let has_timed_out =
+            copies.owns(partition) && context.awake_time() >= self.at + SKIPPED_VALUES_TIMEOUT;
+        // No peer will send the values here if this node has handed the partition off, and only
+        // parks its copy.
+        let is_handed_off = !context.mine.contains(partition) && parked.contains(partition);
+        !has_timed_out && !is_handed_off && !self.is_merged()
+    }
 }
 
 impl LastValues {
@@ -106,10 +143,14 @@ impl Room {
 
     /// How many more bytes of values this node can accept from peers' copies. It accepts less as a
     /// replica, to leave memory for the partitions that it owns.
-    fn free(&self, copies: &Copies, is_replica: bool) -> usize {
+    fn free_bytes(&self, copies: &Copies, is_replica: bool) -> usize {
         let stats = copies.values().stats();
-        let share = if is_replica { 4 } else { 3 };
-        let most = self.memory.map_or(usize::MAX, |it| it / share);
+        let divisor = if is_replica {
+            REPLICA_MEMORY_DIVISOR
+        } else {
+            OWNER_MEMORY_DIVISOR
+        };
+        let most = self.memory.map_or(usize::MAX, |memory| memory / divisor);
         most.max(stats.limit).saturating_sub(stats.bytes)
     }
 
@@ -118,13 +159,13 @@ impl Room {
     /// memory.
     pub(super) fn takes_delta(&self, copies: &Copies, received: &ReceivedCopy) -> bool {
         let bytes: usize = received.contents.topics.iter().map(cost_of).sum();
-        !self.skipped.contains_key(&received.partition) && bytes <= self.free(copies, true)
+        !self.skipped.contains_key(&received.partition) && bytes <= self.free_bytes(copies, true)
     }
 
     /// Removes the values from a received copy if they do not fit into memory, and returns whether
     /// it has done so. `offer` is the sender's number for the copy, if this node gets it as the
     /// owner.
-    pub(super) fn skip(
+    pub(super) fn discard_if_too_large(
         &mut self,
         copies: &mut Copies,
         received: &mut ReceivedCopy,
@@ -138,16 +179,17 @@ impl Room {
         let partition = received.partition;
         let bytes: usize = received.contents.topics.iter().map(cost_of).sum();
         let growth = bytes.saturating_sub(copies.values().bytes_in(partition));
-        let fits = growth <= self.free(copies, received.is_replica);
+        let fits = growth <= self.free_bytes(copies, received.is_replica);
         let source = (partition, received.from);
-        if fits && let Some(offer) = offer {
-            if self.merged.is_empty() {
-                self.merged_until = awake + SKIPPED_VALUES_TIMEOUT;
+        if fits {
+            if let Some(offer) = offer {
+                if self.merged.is_empty() {
+                    self.merged_until = awake + SKIPPED_VALUES_TIMEOUT;
+                }
+                self.merged.insert(source, offer);
             }
-            self.merged.insert(source, offer);
-        }
-
-        if !fits {
+            self.note_fitted(received, bytes);
+        } else {
             received.contents = Contents::default();
             // If this is a resend of a copy that was already merged, do not note its values as
             // missing. They have since been overwritten or evicted, so readers would wait for them
@@ -155,29 +197,39 @@ impl Room {
             if offer.is_some() && self.merged.get(&source) == offer.as_ref() {
                 return true;
             }
-            let skipped = self.skipped.entry(partition).or_default();
-            skipped.bytes = bytes;
-            skipped.at = awake;
-            skipped.has_fitted = false;
-            skipped.from = Some(received.from);
-            if !received.is_replica {
-                skipped.holders.insert(received.from);
-            }
-        } else if let Some(skipped) = self.skipped.get_mut(&partition) {
-            // Note whether this copy brings the values that did not fit into memory earlier. At an
-            // owner, a smaller copy from a different peer does not count, because that peer may
-            // lack those values, too.
-            skipped.has_fitted |= received.is_replica
-                || bytes >= skipped.bytes
-                || skipped.from == Some(received.from);
-            skipped.holders.remove(&received.from);
-            if skipped.is_merged() {
-                self.skipped.remove(&partition);
-            }
+            self.note_skipped(received, bytes, awake);
         }
 
         copies.set_lacking(partition, self.skipped.contains_key(&partition));
         !fits
+    }
+
+    /// Records that the values of a copy, of size `bytes`, did not fit into memory.
+    fn note_skipped(&mut self, received: &ReceivedCopy, bytes: usize, awake: Awake) {
+        let skipped = self.skipped.entry(received.partition).or_default();
+        skipped.bytes = bytes;
+        skipped.at = awake;
+        skipped.has_fitted = false;
+        skipped.from = Some(received.from);
+        if !received.is_replica {
+            skipped.holders.insert(received.from);
+        }
+    }
+
+    /// Records whether a copy of size `bytes` brings values that did not fit into memory earlier.
+    fn note_fitted(&mut self, received: &ReceivedCopy, bytes: usize) {
+        let Some(skipped) = self.skipped.get_mut(&received.partition) else {
+            return;
+        };
+
+        // At an owner, a smaller copy from a different peer does not count, because that peer may
+        // lack those values, too.
+        skipped.has_fitted |=
+            received.is_replica || bytes >= skipped.bytes || skipped.from == Some(received.from);
+        skipped.holders.remove(&received.from);
+        if skipped.is_merged() {
+            self.skipped.remove(&received.partition);
+        }
     }
 
     /// Returns [`Output::Evicting`] once, after this node has first evicted a last value.
@@ -194,31 +246,15 @@ impl Room {
             copies.values_mut().trim(Time::MAX);
         }
 
-        let mut free = self.free(copies, true);
+        let mut free = self.free_bytes(copies, true);
         let now = context.awake_time();
         if now >= self.merged_until {
             self.merged.clear();
         }
         self.skipped.retain(|partition, skipped| {
-            // Stop waiting for a peer's copy if the peer has gone, or the ring no longer assigns
-            // the partition to this node. In both cases, the copy will not be resent here.
-            let is_mine = context.mine.contains(*partition);
-            skipped
-                .holders
-                .retain(|node| is_mine && context.mesh.live().contains(node));
+            skipped.forget_gone_senders(context, *partition);
 
-            // If the mesh already reports that data may be missing, stop waiting for values whose
-            // sender has gone. Readers then get the available values and an error.
-            if context.mesh.coverage() == Coverage::Partial {
-                skipped.give_up(context);
-            }
-
-            let has_timed_out =
-                copies.owns(*partition) && now >= skipped.at + SKIPPED_VALUES_TIMEOUT;
-            // Stop waiting for the missing values if this node has handed the partition off and
-            // only parks its copy. No peer will send them here.
-            let is_needless = !is_mine && parked.contains(*partition);
-            let is_awaited = !has_timed_out && !is_needless && !skipped.is_merged();
+            let is_awaited = skipped.is_awaited(context, copies, parked, *partition);
             let Some(log) = copies.log(*partition).filter(|_| is_awaited) else {
                 copies.set_lacking(*partition, false);
                 return false;
@@ -297,17 +333,22 @@ mod tests {
             copies.take_over(PartitionId::new(7), Term::FIRST);
             room.set_memory(Some(0));
             for from in [2, 3] {
-                assert!(room.skip(&mut copies, &mut offer(from), None, Awake::default()));
+                assert!(room.discard_if_too_large(
+                    &mut copies,
+                    &mut offer(from),
+                    None,
+                    Awake::default()
+                ));
             }
             room.set_memory(None);
-            assert!(!room.skip(&mut copies, &mut offer(2), None, Awake::default()));
+            assert!(!room.discard_if_too_large(&mut copies, &mut offer(2), None, Awake::default()));
             room.check(&mut context, &mut copies, &Parked::default());
             assert!(copies.ownership().withheld().contains(PartitionId::new(7)));
             if does_die {
                 set_live(&mut context, &[]);
                 room.check(&mut context, &mut copies, &Parked::default());
             } else {
-                room.skip(&mut copies, &mut offer(3), None, Awake::default());
+                room.discard_if_too_large(&mut copies, &mut offer(3), None, Awake::default());
             }
             assert!(copies.ownership().withheld().is_empty());
         }
@@ -318,7 +359,7 @@ mod tests {
         let (mut room, mut copies) = (Room::default(), Copies::default());
         for (memory, number, is_lacking) in [(1 << 20, 1, false), (0, 1, false), (0, 2, true)] {
             room.set_memory(Some(memory));
-            room.skip(
+            room.discard_if_too_large(
                 &mut copies,
                 &mut offer(2),
                 Some(OfferSeq::new(number)),

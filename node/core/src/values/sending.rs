@@ -48,6 +48,8 @@ impl LastValues {
         (self.windows.get(&to)).is_none_or(|it| it.has_room(is_hurried))
     }
 
+    /// Sends the next piece of a partition's copy, and queues the rest again. Drops the transfer if
+    /// the peer no longer needs it.
     fn send_piece(&mut self, to: Instance, purpose: Purpose, mut transfer: Transfer) {
         let partition = purpose.partition();
         if !self.is_needed(to, purpose) {
@@ -148,7 +150,7 @@ impl LastValues {
             // Give this copy priority, because reads or writes wait for it at the owner. A retry
             // may have queued it again without priority, while this node waited for the reply to
             // its digest.
-            context.transfers.hurry(from, purpose);
+            context.transfers.prioritize(from, purpose);
         }
 
         if context.transfers.contains(from, purpose) || !context.mesh.live().contains(&from) {
@@ -160,7 +162,7 @@ impl LastValues {
             context.transfers.add(from, purpose);
             context.transfers.note_difference(from, purpose);
             if self.answers.is_hurried(from, partition) {
-                context.transfers.hurry(from, purpose);
+                context.transfers.prioritize(from, purpose);
             }
         }
     }

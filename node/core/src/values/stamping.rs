@@ -64,14 +64,19 @@ impl Arrival {
 
     /// Chooses the record's stamp in the log. A delayed write that must not replace a newer value
     /// is returned without its message, so that it fails.
-    pub(super) fn place(self, context: &Context, values: &mut Store, log: &Log) -> (Record, Stamp) {
+    pub(super) fn choose_stamp(
+        self,
+        context: &Context,
+        values: &mut Store,
+        log: &Log,
+    ) -> (Record, Stamp) {
         let record = self.record;
         let now = context.now;
         let present = values.clock().read(now);
         let entered = self.stamp.unwrap_or(present);
         if is_of_edge(&record)
-            && let Some(placed) = guarded::place(&record, entered, values, log, now)
-                .or_else(|| edges::place(context, &record, entered, values, log))
+            && let Some(placed) = guarded::choose_stamp(&record, entered, values, log, now)
+                .or_else(|| edges::choose_stamp(context, &record, entered, values, log))
         {
             return placed;
         }
@@ -157,7 +162,7 @@ fn has_topic(record: &Record, name: &[u8]) -> bool {
 /// Sorts records by the stamps from their origins, so that none is refused because a newer one was
 /// added first. The records of one origin and partition must be adjacent in the input, and keep
 /// their order.
-pub(super) fn sorted(arrivals: impl Iterator<Item = Arrival>) -> Vec<Arrival> {
+pub(super) fn sorted_by_stamp(arrivals: impl Iterator<Item = Arrival>) -> Vec<Arrival> {
     let mut last = None;
     let mut all: Vec<_> = arrivals
         .map(|arrival| {

@@ -81,13 +81,13 @@ impl LastValues {
             self.copies
                 .values_mut()
                 .restore(partition, rows, keys, clocks, now);
-            self.spread(partition);
+            self.propagate_copy(partition);
         }
     }
 
     /// Arranges to send this node's copy of a partition after a merge has added values to it. If
     /// this node is the owner, the copy goes to the replica. If not, it goes to the owner.
-    pub(super) fn spread(&mut self, partition: PartitionId) {
+    pub(super) fn propagate_copy(&mut self, partition: PartitionId) {
         let context = &mut self.context;
         let copies = &mut self.copies;
         let replicas = &mut self.replicas;
@@ -127,7 +127,7 @@ impl LastValues {
         let values = self.copies.values_mut();
         self.owner
             .syncs()
-            .delayed()
+            .delayed_partitions()
             .for_each(|it| values.hurry_rows(it));
         (batch.partitions, recent.values) = values.take_rows(batch.header.clocks, now);
     }

@@ -153,7 +153,7 @@ impl Syncs {
 
     /// The partitions in which publishers wait for acks, and whose changes did not fit into this
     /// node's last disk batch.
-    pub(super) fn delayed(&self) -> impl Iterator<Item = PartitionId> {
+    pub(super) fn delayed_partitions(&self) -> impl Iterator<Item = PartitionId> {
         let all = (!self.lagging.is_empty()).then(|| self.waiting.keys());
         all.into_iter()
             .flatten()
@@ -323,6 +323,7 @@ impl Syncs {
         is_due
     }
 
+    /// Reports a finished record to its origin, or queues the receipt for a peer's copy.
     fn send_ack(
         &mut self,
         context: &mut Context,

@@ -33,6 +33,8 @@ impl LastValues {
         self.endings.send_answers(context, copies, budget);
     }
 
+    /// Does the periodic work: repeats what peers have not answered, gives up what is overdue, and
+    /// plans the removal of expired values.
     fn tick(&mut self) {
         self.merges.report(&mut self.context);
         self.copies.report_finished(&mut self.context);

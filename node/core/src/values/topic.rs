@@ -247,7 +247,7 @@ impl Topic {
     /// beyond `length.keep`, or all entries if it is a deletion.
     pub(super) fn push(&mut self, entry: Entry, is_deletion: bool, length: Length) {
         let remaining = if is_deletion { 0 } else { length.keep - 1 };
-        self.cut(remaining, length.hidden);
+        self.keep_newest(remaining, length.hidden);
         self.has_deletion |= is_deletion;
         self.bytes += entry.cost();
         invariant("an appended entry has the highest stamp", || {
@@ -267,17 +267,17 @@ impl Topic {
         let known: BTreeSet<_> = self.all().map(Entry::id).collect();
         let new = entries.filter(|it| !known.contains(&it.id()));
         length.hidden = length.hidden.max(self.hidden());
-        self.set(self.all().cloned().chain(new).collect(), length);
+        self.set_entries(self.all().cloned().chain(new).collect(), length);
         self.entries.iter().any(|it| !known.contains(&it.id()))
     }
 
     /// Replaces the topic's entries with the newest of `entries`, up to the limits in `length`. All
     /// entries before a deletion count as overwritten.
-    pub(super) fn set(&mut self, mut entries: Vec<Entry>, mut length: Length) {
+    pub(super) fn set_entries(&mut self, mut entries: Vec<Entry>, mut length: Length) {
         // Sort the entries, which can also lower their stamps. If it does, retain overwritten
         // entries too, so that the next copy for the replica includes the corrected entry. The
         // replica may still have it with the higher stamp.
-        if rank(&mut entries) {
+        if sort_entries(&mut entries) {
             length.hidden = MAX_HIDDEN;
         }
         if entries.last().is_some_and(|it| it.stamp < self.forgotten) {
@@ -321,7 +321,7 @@ impl Topic {
 
     /// Shortens the topic to its newest `keep` entries. Up to `hidden` of the older entries are
     /// retained, invisible to readers, so that a merge can restore them.
-    pub(super) fn cut(&mut self, keep: usize, hidden: usize) {
+    pub(super) fn keep_newest(&mut self, keep: usize, hidden: usize) {
         let mut older = self.hidden.take().map_or_else(Vec::new, |it| *it);
         while self.entries.len() > keep
             && let Some(oldest) = self.entries.pop_front()
@@ -350,14 +350,14 @@ impl Topic {
             remaining -= 1;
             self.forgotten = self.forgotten.max(entry.stamp);
         }
-        self.cut(remaining, 0);
+        self.keep_newest(remaining, 0);
     }
 
     /// Removes all entries, but remembers their highest stamp. So a merge with another copy can
     /// bring the removed value back, but cannot make an older value current.
     pub(super) fn forget(&mut self) {
         self.forgotten = self.stamp();
-        self.cut(0, 0);
+        self.keep_newest(0, 0);
         invariant(
             "a topic without entries counts no bytes and no deletion",
             || self.bytes == 0 && !self.has_deletion,
@@ -368,7 +368,7 @@ impl Topic {
 /// Sorts entries by stamp and id. Of two entries with one id, the one with the lower stamp stays.
 /// Also lowers stamps so that each origin's entries are in the order of their sequence numbers,
 /// because owners may have raised them unequally. Returns whether any stamp was lowered.
-fn rank(entries: &mut Vec<Entry>) -> bool {
+fn sort_entries(entries: &mut Vec<Entry>) -> bool {
     // Sort by descending id, so that each origin's later entries come first. Among entries with
     // one id, the lowest stamp comes first.
     entries.sort_by(|a, b| {

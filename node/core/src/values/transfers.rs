@@ -81,7 +81,7 @@ impl Transfers {
 
     /// Gives a partition's copy priority over the other copies that are queued for the node `to`.
     /// Returns `false` if that copy is not queued.
-    pub(super) fn hurry(&mut self, to: Instance, purpose: Purpose) -> bool {
+    pub(super) fn prioritize(&mut self, to: Instance, purpose: Purpose) -> bool {
         let Some(Lane { all, hurried }) = self.0.get_mut(&to) else {
             return false;
         };

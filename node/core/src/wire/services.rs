@@ -498,7 +498,7 @@ impl Message {
             Self::Relayed(
                 Relayed::Answered { requests, .. } | Relayed::AnsweredWithin { requests, .. },
             ) => requests.len() * size_of::<RequestId>(),
-            Self::Waiting(waiting) => size_of_val(waiting.listed()),
+            Self::Waiting(waiting) => size_of_val(waiting.request_ids()),
             Self::Failed { text, .. } => text.len(),
             _ => self.body().map_or(0, |body| body.len()),
         };

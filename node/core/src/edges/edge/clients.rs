@@ -84,6 +84,9 @@ impl Edge {
         segment
     }
 
+    /// Takes the commands that are meant for the hub out of a client's batch, and passes the rest
+    /// to the patterns. Returns `false`, and does nothing, unless the client is a DEALER or REQ
+    /// socket.
     fn take_messages(
         &mut self,
         context: &mut Context<'_>,
@@ -179,6 +182,8 @@ impl Edge {
         true
     }
 
+    /// Notes that the hub's last values under `prefix` are wanted at the edge for a while. Returns
+    /// whether the edge already has them all.
     pub(in crate::edges) fn fetch_values(&mut self, prefix: &[u8], now: Time) -> bool {
         let mut shared =
             Prefixes::from_iter([Bytes::copy_from_slice(prefix)]).and(self.rules.hub().keeping());
@@ -270,6 +275,8 @@ impl Edge {
         true
     }
 
+    /// Passes a worker's command to its proxy, which sends it to the hub. Drops a repeated
+    /// registration, and a message that exceeds the hub's limits.
     fn send_command(&mut self, client: ClientId, command: Command, message: Bytes, now: Time) {
         if let Command::Work { queue: name, .. } | Command::Join { name, .. } = &command
             && self.proxies.is_repeat(client, name, &message, now)
@@ -338,6 +345,9 @@ impl Edge {
         true
     }
 
+    /// Schedules a review of the edge's subscriptions if a client's new subscription involves the
+    /// hub. While the edge is online, also withholds the client's `$zmesh.ready` for a limited
+    /// time.
     pub(in crate::edges) fn note_subscription(
         &mut self,
         context: &mut Context<'_>,
@@ -368,7 +378,7 @@ impl Edge {
             return;
         }
 
-        let (topics, values) = self.facts.confirmed(context.base.mesh());
+        let (topics, values) = self.facts.confirmed_prefixes(context.base.mesh());
         let rules = self.rules.hub();
         context.base.patterns.router.hold_snapshots(|prefix| {
             let with_values =

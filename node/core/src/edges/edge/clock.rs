@@ -64,7 +64,9 @@ impl Probe {
         }
     }
 
-    pub(super) fn after(mut self, earlier: Self) -> Self {
+    /// Narrows this measurement with an `earlier` one, if their ranges overlap, and continues its
+    /// count of round trips.
+    pub(super) fn combined_with(mut self, earlier: Self) -> Self {
         let least = self.least.max(earlier.least);
         let most = self.most.min(earlier.most);
         if least <= most {
@@ -157,9 +159,15 @@ impl HubClock {
         }))
     }
 
-    pub(super) fn adopt(&mut self, context: &Context<'_>, from: Instance, readings: &Readings) {
+    pub(super) fn handle_readings(
+        &mut self,
+        context: &Context<'_>,
+        from: Instance,
+        readings: &Readings,
+    ) {
         let needed = [self.measured, readings.hub].map(|it| it.map(|(era, _)| era.node));
-        self.uptimes.learn(context, from, readings, &needed);
+        self.uptimes
+            .record_readings(context, from, readings, &needed);
         let time_of = |measured| self.convert(context, measured).map(|(_, at)| at);
         if time_of(readings.hub) > time_of(self.measured) {
             self.measured = readings.hub;
@@ -177,7 +185,9 @@ impl HubClock {
         probe.is_precise() || self.own(context).is_some_and(is_confirmed)
     }
 
-    pub(super) fn measure(&mut self, context: &mut Context<'_>, probe: &Probe) {
+    /// Corrects the estimate of the hub's clock with a ping's measurement. An estimate near the
+    /// measured range is moved into it. Any other is replaced by the middle of the range.
+    pub(super) fn apply_probe(&mut self, context: &mut Context<'_>, probe: &Probe) {
         let Probe { least, most, .. } = *probe;
         let known = self.own(context);
         let (start, since) = match known {
@@ -194,7 +204,7 @@ impl HubClock {
 
     /// Advances the estimate of the hub's clock to at least `reading`, a time that the hub has sent
     /// along with last values. So a later write at the edge gets a higher stamp than those values.
-    pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
+    pub(super) fn advance_to(&mut self, context: &mut Context<'_>, reading: u64) {
         let reading = Saturating(reading.into());
         let now = nanos(context.now);
         if let Some((era, at)) = self.own(context)
@@ -246,7 +256,7 @@ mod tests {
         let found = (0..12).position(|second| {
             let [sent, now] = [second, arrival(second)].map(Time::from_secs);
             let next = Probe::new(sent, now, sent.as_nanos() as u64, Time::ZERO);
-            probe = Some(probe.map_or(next, |it| next.after(it)));
+            probe = Some(probe.map_or(next, |it| next.combined_with(it)));
             probe.is_some_and(|it| it.is_precise())
         });
         found.map(|it| it + 1)

@@ -118,7 +118,7 @@ impl Facts {
 
     /// The prefixes that programs subscribe to at any node of the edge. Nodes that are reported
     /// dead count, because they get their messages if they return.
-    pub(super) fn wanted(&self) -> Prefixes {
+    pub(super) fn wanted_prefixes(&self) -> Prefixes {
         self.nodes
             .values()
             .flatten()
@@ -139,7 +139,7 @@ impl Facts {
 
     /// The prefixes for which the hub has confirmed the edge's subscriptions, as a pair: those for
     /// ordinary topics, and those for last values.
-    pub(super) fn confirmed(&self, mesh: &Mesh) -> (Prefixes, Prefixes) {
+    pub(super) fn confirmed_prefixes(&self, mesh: &Mesh) -> (Prefixes, Prefixes) {
         let (mut topics, mut values) = <(Prefixes, Prefixes)>::default();
         for (_, fact) in self.all(mesh) {
             match fact {

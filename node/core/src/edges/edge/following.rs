@@ -86,7 +86,7 @@ impl Following {
     }
 
     /// Follows `prefixes` from now on. `comparison` has begun for those that are new.
-    pub(super) fn change(&mut self, prefixes: Prefixes, comparison: &Comparison) {
+    pub(super) fn set_prefixes(&mut self, prefixes: Prefixes, comparison: &Comparison) {
         if prefixes == *self.topics.prefixes() {
             return;
         }

@@ -48,7 +48,7 @@ impl Formers {
 
     /// If the `current` uplink session is at a draining node of the hub, asks that node which tasks
     /// the worker has.
-    pub(super) fn ask(&mut self, sessions: &mut Sessions, current: Slot) {
+    pub(super) fn request_task_list(&mut self, sessions: &mut Sessions, current: Slot) {
         if !sessions.is_former(current) {
             self.reported = None;
         } else if let Some(stream) = sessions.stream(current).filter(|it| !it.is_moving()) {
@@ -83,7 +83,7 @@ impl Formers {
 
     /// Looks up a task on which the worker reports. If a draining node of the hub has delivered it,
     /// returns its uplink session and its queue. A final report also forgets the task.
-    pub(super) fn find(&mut self, id: &[u8], is_final: bool) -> Option<(Slot, Bytes)> {
+    pub(super) fn find_task(&mut self, id: &[u8], is_final: bool) -> Option<(Slot, Bytes)> {
         if self.all.is_empty() && self.reported.is_none() {
             return None;
         }
@@ -108,7 +108,7 @@ impl Formers {
     /// Lowers the credit in a worker's registration `command` by the number of tasks of `queue`
     /// that the worker still has from draining nodes of the hub. Returns `None` if no credit is
     /// left.
-    pub(super) fn limit(
+    pub(super) fn reduce_credit(
         &self,
         queue: &[u8],
         command: &Bytes,
@@ -134,7 +134,7 @@ impl Formers {
 
     /// Takes the next messages that a draining node of the hub has sent for the worker, with the
     /// uplink session that brought them.
-    pub(super) fn take(&self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
+    pub(super) fn take_messages(&self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
         self.slots()
             .find_map(|slot| match sessions.stream(slot)?.take().transpose()? {
                 Ok(Frame::Messages(bytes)) => Some((Segment::Replies(bytes), slot)),

@@ -106,6 +106,8 @@ impl Keeper {
         self.may_have_written(name, sessions) && values.is_some_and(|it| it.has(name))
     }
 
+    /// Recomputes which last values the edge asks the hub for: those that programs have
+    /// `subscribed` to or have written, within the hub's rules and the edge's rights.
     pub(super) fn set_wanted(&mut self, subscribed: &Prefixes, terms: &Terms, rules: &HubRules) {
         // Cut each subscribed prefix at its first space. A message of one frame has the form `topic
         // value`, so a prefix that reaches into the value would miss the topic's next value.
@@ -114,7 +116,10 @@ impl Keeper {
         let written = Prefixes::from_iter(profiles.flat_map(|it| it.written.iter().cloned()));
 
         let permitted = |prefixes: &Prefixes| {
-            Rc::unwrap_or_clone(super::permitted(&prefixes.and(rules.keeping()), terms))
+            Rc::unwrap_or_clone(super::permitted_prefixes(
+                &prefixes.and(rules.keeping()),
+                terms,
+            ))
         };
         let wanted = Wanted {
             subscribed: permitted(&stems),
@@ -142,7 +147,7 @@ impl Keeper {
         let is_better = is_newer || (new_version == old_version && is_keeper(context.base, from));
         if is_better && let Some(mut profile) = profile {
             if !rules.knows_hub() {
-                rules.follow(context, &profile.topics);
+                rules.apply_hub_rules(context, &profile.topics);
             }
             if is_newer && let Some(older) = &self.profile {
                 profile.inherit(older);
@@ -157,12 +162,12 @@ impl Keeper {
     pub(super) fn share(&self, context: &mut Context<'_>, facts: &mut Facts) {
         facts.share(context, Fact::Profile(self.profile.clone()));
         facts.share(context, Fact::Values(self.confirmed.clone()));
-        self.store(context);
+        self.store_profile(context);
     }
 
     /// Stores the profile: what the edge remembers of its hub. The first profile is stored at once,
     /// so that the disk has it before any value is acked.
-    fn store(&self, context: &mut Context<'_>) {
+    fn store_profile(&self, context: &mut Context<'_>) {
         let mesh = context.base.mesh();
         let queues = context.base.queues();
         let may_store = match queues.owner().waiting_in(&profile::QUEUE) {
@@ -188,9 +193,9 @@ impl Keeper {
         clock: &HubClock,
     ) -> bool {
         let mut has_changed = self.follow_role(context, sessions, rules);
-        has_changed |= self.watch(context, sessions, rules, clock);
+        has_changed |= self.read_local_writes(context, sessions, rules, clock);
         if context.base.queues().owner().waiting_in(&profile::QUEUE) != 1 {
-            self.store(context);
+            self.store_profile(context);
         }
         if self
             .values
@@ -223,7 +228,7 @@ impl Keeper {
         clock: &mut HubClock,
     ) -> bool {
         let mut has_changed = self.follow_role(context, sessions, rules);
-        has_changed |= self.watch(context, sessions, rules, clock);
+        has_changed |= self.read_local_writes(context, sessions, rules, clock);
         has_changed |= self.note_clock(context, clock);
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return has_changed;
@@ -266,12 +271,12 @@ impl Keeper {
             has_changed |= profile.note_eras(clock.eras(context));
         }
         if has_changed {
-            self.store(context);
+            self.store_profile(context);
         }
         has_changed
     }
 
-    fn watch(
+    fn read_local_writes(
         &mut self,
         context: &mut Context<'_>,
         sessions: &Sessions,
@@ -281,11 +286,12 @@ impl Keeper {
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return false;
         };
-        let mut names = values.watch(context, rules, clock, sessions.is_open(self.slot));
-        let has_contributed = !profile.has_contributed && values.contribute(context);
+        let mut names =
+            values.read_local_writes(context, rules, clock, sessions.is_open(self.slot));
+        let has_contributed = !profile.has_contributed && values.offer_initial_values(context);
         if has_contributed {
             profile.has_contributed = true;
-            names.extend(values.watch(context, rules, clock, true));
+            names.extend(values.read_local_writes(context, rules, clock, true));
         }
         let mut has_changed = has_contributed;
         if values.knows_all() && self.next_review <= context.now {
@@ -295,6 +301,8 @@ impl Keeper {
         profile.note_written(names, sessions.is_flowing(self.slot)) || has_changed
     }
 
+    /// Starts or stops the exchange of values with the hub, depending on whether this node may
+    /// deliver from the outbox of values. Returns whether the profile or the exchange has changed.
     fn follow_role(
         &mut self,
         context: &mut Context<'_>,

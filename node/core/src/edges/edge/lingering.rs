@@ -35,7 +35,7 @@ impl Lingering {
     /// Records which prefixes programs have `subscribed` to now. Returns the prefixes that have
     /// recently lost their last subscriber, and stay subscribed at the hub for a while. Only
     /// prefixes whose values the edge has (`mirrored`) qualify.
-    pub(super) fn review(
+    pub(super) fn update_subscribed(
         &mut self,
         subscribed: Prefixes,
         mirrored: &Prefixes,

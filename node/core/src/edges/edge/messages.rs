@@ -70,7 +70,7 @@ pub(super) struct Messages {
     /// cannot take messages from an outbox, so the edge must store none.
     is_hub_old: bool,
     is_online: bool,
-    /// Whether the edge was online at the previous call of `review`.
+    /// Whether the edge was online at the previous call of `sync_demand`.
     was_online: bool,
     slot: Slot,
     /// The position in the outbox after which sending continues.
@@ -102,7 +102,7 @@ impl Messages {
 
     /// Syncs the hub's demand, and whether the outbox is full, among the edge's nodes, which all
     /// follow the outbox's owner. Then tells the router which acked messages to store for the hub.
-    pub(super) fn review(
+    pub(super) fn sync_demand(
         &mut self,
         context: &mut Context<'_>,
         facts: &mut Facts,
@@ -205,7 +205,7 @@ impl Messages {
         let is_full = self.lacks_room(base);
         let mut has_changed = self.is_full != is_full;
         self.is_full = is_full;
-        if !self.is_loaded && self.load(context.base) {
+        if !self.is_loaded && self.load_demand(context.base) {
             // Restart the uplink session, because the disk has added to the hub's groups and
             // subscribers that the edge remembers. The hub must hold messages back for these
             // receivers, and gets their list only at the start of a session.
@@ -224,13 +224,13 @@ impl Messages {
                 Err(Broken) => sessions.close(self.slot),
             }
         }
-        self.store(context);
+        self.store_demand(context);
         has_changed
     }
 
     /// Reads from the disks which messages the hub wants. Returns whether that has added anything
     /// to `demand`.
-    fn load(&mut self, base: &mut Base) -> bool {
+    fn load_demand(&mut self, base: &mut Base) -> bool {
         self.is_loaded = base.queues().may_deliver(&DEMAND);
         let stored = record::all(base, &DEMAND)
             .last()
@@ -266,7 +266,7 @@ impl Messages {
         base.queues().usage_of(&OUTBOX) >= limit || base.disk.lacks_room()
     }
 
-    fn store(&mut self, context: &mut Context<'_>) {
+    fn store_demand(&mut self, context: &mut Context<'_>) {
         let waiting = context.base.queues().owner().waiting_in(&DEMAND);
         let Some(demand) = &self.demand else {
             return;
@@ -355,6 +355,8 @@ impl Messages {
         Ok(has_changed)
     }
 
+    /// Sends the outbox's next committed messages, as far as the window allows. A message that
+    /// exceeds the hub's limits is removed from the outbox with an error.
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
         let queues = &mut context.base.patterns.queues;
         let mut too_large = Vec::new();

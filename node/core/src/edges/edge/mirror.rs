@@ -134,7 +134,7 @@ impl Mirror {
     /// Records a message as its topic's current value at the edge, whether a program has written it
     /// or it came from the hub.
     pub(super) fn note_at_edge(&mut self, chunk: &[u8], span: &Span, at: Option<Time>) {
-        self.change(name_of(span, chunk), |topic| {
+        self.update_topic(name_of(span, chunk), |topic| {
             topic.at_edge = value_of(chunk, span);
             topic.changed_at = at;
         });
@@ -143,7 +143,7 @@ impl Mirror {
     /// Records one of the edge's own writes as its topic's current value at the hub, which has just
     /// published it.
     pub(super) fn note_at_hub(&mut self, chunk: &[u8], span: &Span) {
-        self.change(name_of(span, chunk), |topic| {
+        self.update_topic(name_of(span, chunk), |topic| {
             topic.expected = value_of(chunk, span);
             topic.at_hub = Some(topic.expected.clone());
         });
@@ -196,7 +196,7 @@ impl Mirror {
                 .add(&chunk[first.range().start..last.range().end], guard);
         }
 
-        self.change(name, |topic| {
+        self.update_topic(name, |topic| {
             topic.at_hub = Some(value_of(chunk, last));
             if first < run.len() {
                 topic.note_published(guard, now);
@@ -204,7 +204,7 @@ impl Mirror {
         });
     }
 
-    fn change(&mut self, name: &[u8], change: impl FnOnce(&mut Topic)) {
+    fn update_topic(&mut self, name: &[u8], change: impl FnOnce(&mut Topic)) {
         let (name, mut topic) = match self.topics.remove_entry(name) {
             Some((name, topic)) => {
                 self.bytes -= topic.cost();
@@ -252,7 +252,7 @@ impl Mirror {
     /// For each topic whose values at the edge and the hub differ, queues the hub's value or a
     /// deletion to be published at the edge. A topic is left for later while a write of the edge
     /// may still replace the hub's value.
-    pub(super) fn settle(
+    pub(super) fn reconcile(
         &mut self,
         writes: &Writes,
         is_confirmed: impl Fn(&[u8]) -> bool,
@@ -299,7 +299,7 @@ impl Mirror {
                 _ => {}
             }
 
-            self.change(&name, |topic| {
+            self.update_topic(&name, |topic| {
                 topic.at_hub = Some(at_hub);
                 topic.note_published(guard, now);
             });
@@ -308,7 +308,7 @@ impl Mirror {
 
     /// If the tracked values use more memory than `bytes`, forgets the half of the topics that
     /// changed longest ago. The limit is so high that the edge has already evicted those values.
-    pub(super) fn limit(&mut self, bytes: usize) {
+    pub(super) fn limit_memory(&mut self, bytes: usize) {
         if self.bytes > bytes {
             let mut all = Vec::from_iter(std::mem::take(&mut self.topics));
             all.sort_by_key(|(_, topic)| topic.changed_at.max(topic.tried_at));

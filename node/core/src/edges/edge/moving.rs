@@ -77,6 +77,8 @@ impl Edge {
         uplink.connect(context, client, &self.name);
     }
 
+    /// Forgets the closed connection `client`. If the edge is left without a current uplink, the
+    /// one to which it was moving takes that place.
     pub(super) fn remove_uplink(&mut self, context: &mut Context<'_>, client: ClientId) {
         let is_closed = |it: &mut Uplink| it.connection() == Some(client);
         self.moving.next.take_if(is_closed);

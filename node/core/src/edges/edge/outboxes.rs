@@ -80,6 +80,8 @@ impl Outboxes {
         }
     }
 
+    /// Reads the hub's acks, and sends the tasks that wait in this node's outboxes. The queues take
+    /// turns while the uplink session has room.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

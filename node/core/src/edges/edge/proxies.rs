@@ -177,6 +177,8 @@ impl Proxies {
         }
     }
 
+    /// Advances the proxies that are due, including gets that may have waited for the `flushed`
+    /// writes. Removes those that are no longer needed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -226,7 +228,7 @@ impl Proxies {
                 .find_map(|(key, proxy)| {
                     self.due.insert(*key);
                     proxy
-                        .take(sessions)
+                        .take_messages(sessions)
                         .map(|(segment, slot)| (segment, Some(slot)))
                 })?,
         };
@@ -246,6 +248,8 @@ impl Proxies {
         !self.due.is_empty()
     }
 
+    /// Splits the `bytes` that were written to a client by their source, in order. Reports the
+    /// hub's bytes in their uplink session, and the others to the local patterns.
     pub(super) fn handle_written(
         &mut self,
         context: &mut Context<'_>,

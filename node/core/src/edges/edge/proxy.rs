@@ -154,6 +154,8 @@ impl Proxy {
         }
     }
 
+    /// Sends a worker's registration for `queue` to the hub, and remembers it so that it can be
+    /// resent. Does nothing once the worker is retiring.
     pub(super) fn register(
         &mut self,
         sessions: &mut Sessions,
@@ -162,7 +164,7 @@ impl Proxy {
         credit: Option<u32>,
     ) {
         if self.phase == Phase::Working {
-            if let Some(message) = self.formers.limit(&queue, &message, credit) {
+            if let Some(message) = self.formers.reduce_credit(&queue, &message, credit) {
                 self.send_registration(sessions, message);
             }
             if self.registrations.len() < MAX_QUEUES || self.registrations.contains_key(&queue) {
@@ -201,13 +203,13 @@ impl Proxy {
 
     /// Resends to the hub the worker's registrations for the queues that `is_due` selects, each
     /// with the credit that is available now.
-    fn repeat(&self, sessions: &mut Sessions, is_due: impl Fn(&Bytes) -> bool) {
+    fn resend_registrations(&self, sessions: &mut Sessions, is_due: impl Fn(&Bytes) -> bool) {
         if self.phase != Phase::Working {
             return;
         }
         for (queue, Registration { command, credit }) in &self.registrations {
             if is_due(queue)
-                && let Some(message) = self.formers.limit(queue, command, *credit)
+                && let Some(message) = self.formers.reduce_credit(queue, command, *credit)
             {
                 self.send_registration(sessions, message);
             }
@@ -226,12 +228,12 @@ impl Proxy {
         let is_final = kind == ReportKind::Final;
         match self
             .formers
-            .find(id, is_final)
+            .find_task(id, is_final)
             .filter(|(slot, _)| sessions.is_open(*slot))
         {
             Some((slot, queue)) => {
                 send(sessions, slot, message);
-                self.repeat(sessions, |it| is_final && *it == queue);
+                self.resend_registrations(sessions, |it| is_final && *it == queue);
             }
             None if is_final => self.report(sessions, message),
             None => self.send(sessions, message),
@@ -344,10 +346,10 @@ impl Proxy {
         client: ClientId,
     ) -> bool {
         if self.get.is_none() && self.phase == Phase::Working {
-            self.formers.ask(sessions, self.slot);
+            self.formers.request_task_list(sessions, self.slot);
         }
         if self.formers.forget_ended(sessions) {
-            self.repeat(sessions, |_| true);
+            self.resend_registrations(sessions, |_| true);
         }
 
         let mut is_finishing = false;
@@ -373,15 +375,15 @@ impl Proxy {
             for (message, _) in std::mem::take(&mut self.reports) {
                 self.report(sessions, message);
             }
-            self.repeat(sessions, |_| true);
+            self.resend_registrations(sessions, |_| true);
         }
     }
 
     /// Takes the next messages that the hub has sent for the client, with the uplink session that
     /// brought them.
-    pub(super) fn take(&mut self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
+    pub(super) fn take_messages(&mut self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
         loop {
-            if let Some(found) = self.formers.take(sessions) {
+            if let Some(found) = self.formers.take_messages(sessions) {
                 return Some(found);
             }
             match sessions.stream(self.slot)?.take().transpose()? {

@@ -52,7 +52,7 @@ impl Requests {
     }
 
     /// Updates which services this node offers to the hub, and which requests it forwards there.
-    pub(super) fn review(
+    pub(super) fn update_services(
         &mut self,
         context: &mut Context<'_>,
         facts: &mut Facts,
@@ -81,6 +81,8 @@ impl Requests {
         context.base.patterns.services.handle_forwarding(forwarding);
     }
 
+    /// Exchanges requests and replies with the hub. Opens a new uplink session if the previous one
+    /// has ended or is stale.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -129,7 +131,7 @@ impl Requests {
 
     /// Exchanges the remaining replies with a hub node that drains, while new requests go to
     /// another hub node. Returns whether the uplink session to the draining node is still open.
-    pub(super) fn finish(
+    pub(super) fn advance_draining(
         &mut self,
         context: &mut Context<'_>,
         sessions: &mut Sessions,
@@ -202,6 +204,8 @@ impl Requests {
         }
     }
 
+    /// Sends this node's offers if the hub lacks them, then its requests and replies. Fails a new
+    /// request that is too large, or if too many bytes wait for the uplink.
     fn send(
         &mut self,
         context: &mut Context<'_>,
@@ -253,6 +257,8 @@ impl Requests {
         }
     }
 
+    /// Passes the hub's requests and replies to this node's services. A request for a `local`
+    /// service, or a reply to an unknown request, is a protocol error.
     fn receive(
         &mut self,
         context: &mut Context<'_>,

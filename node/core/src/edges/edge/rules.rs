@@ -64,11 +64,13 @@ impl EdgeRules {
             kept_size: rules.kept_size,
             queues: rules.queues.to_vec(),
         };
-        let topics = &self.hub.with(rules.topics, &self.local);
+        let topics = &self.hub.combined_with(rules.topics, &self.local);
         context.base.take_rules(&Rules { topics, ..*rules });
     }
 
-    pub(super) fn follow(&mut self, context: &mut Context<'_>, rules: &[HubRule]) {
+    /// Adopts the hub's topic rules. If they have changed, combines them with the edge's own rules
+    /// and shares the result.
+    pub(super) fn apply_hub_rules(&mut self, context: &mut Context<'_>, rules: &[HubRule]) {
         self.knows_hub = true;
         if self.hub.all() == rules {
             return;
@@ -88,8 +90,10 @@ impl EdgeRules {
             kept_size,
             queues,
         } = &self.own;
-        context
-            .base
-            .share_rules(&self.hub.with(topics, &self.local), *kept_size, queues);
+        context.base.share_rules(
+            &self.hub.combined_with(topics, &self.local),
+            *kept_size,
+            queues,
+        );
     }
 }

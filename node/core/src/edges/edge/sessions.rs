@@ -68,6 +68,8 @@ impl Sessions {
         self.route.is_none() || self.streams.values().all(|it| it.backlog() == 0)
     }
 
+    /// Sets the node that holds the uplink, with the hub's terms. Replaces the unsent steps with
+    /// those that resume the open uplink sessions and close all earlier ones.
     pub(super) fn set_route(&mut self, route: Option<(Instance, Rc<Terms>)>, now: Time) {
         if route.is_some() != self.route.is_some() {
             self.since = now;
@@ -87,6 +89,7 @@ impl Sessions {
             .extend(self.resuming.iter().map(|it| (*it, Step::Resume)));
     }
 
+    /// Ends all uplink sessions once the edge has been offline for too long to resume them.
     pub(super) fn handle_tick(&mut self, now: Time) {
         invariant("only open sessions are resumed or restarted", || {
             self.resuming
@@ -181,6 +184,8 @@ impl Sessions {
         self.steps.push((number, Step::Close));
     }
 
+    /// Applies a step from the hub to the uplink session `number`. An invalid step ends that
+    /// session.
     pub(super) fn handle(&mut self, number: u64, step: Step, now: Time) {
         self.touched.insert(number);
         match (step, self.streams.get_mut(&number)) {
@@ -205,6 +210,8 @@ impl Sessions {
         }
     }
 
+    /// Sends the pending steps of all uplink sessions to the hub, through the node that holds the
+    /// uplink. Does nothing while the edge is offline.
     pub(super) fn flush(
         &mut self,
         context: &mut Context<'_>,

@@ -64,16 +64,20 @@ impl Edge {
             backlog: self.facts.backlog(base.mesh()),
             messages: Wait::messages_to_hub(&waits),
             waits: notable(waits),
-            denied: terms.map(|it| self.denied(base, it)).unwrap_or_default(),
+            denied: terms
+                .map(|it| self.missing_rights(base, it))
+                .unwrap_or_default(),
             refusal: self.uplink.refusal(),
             is_outbox_full,
             overflowed,
         }
     }
 
-    fn denied(&self, base: &Base, terms: &Terms) -> Vec<(Right, Bytes)> {
+    /// The rights that the edge's programs need at the hub but lack, each with its topic, queue or
+    /// service. Lists at most [`MAX_DENIED`].
+    fn missing_rights(&self, base: &Base, terms: &Terms) -> Vec<(Right, Bytes)> {
         let local = self.rules.local();
-        let wanted = self.facts.wanted();
+        let wanted = self.facts.wanted_prefixes();
         let queues = base
             .queues()
             .owner()

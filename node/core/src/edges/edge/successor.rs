@@ -39,7 +39,7 @@ impl Successor {
         if sessions.terms().is_some_and(|it| it.protocol >= 2) {
             sessions.open(&mut slot, &Kind::NextTopics(epoch), now);
         }
-        interest.ask(&wanted, sessions.stream(slot).ok_or(Broken)?);
+        interest.request_subscriptions(&wanted, sessions.stream(slot).ok_or(Broken)?);
         Ok(Self {
             slot,
             wanted,
@@ -83,7 +83,7 @@ impl Successor {
 
     /// Closes the `former` uplink session and puts this one in its place, once the hub's draining
     /// node has sent its last messages. Returns whether that has happened.
-    pub(super) fn succeed(
+    pub(super) fn try_take_over(
         &mut self,
         sessions: &mut Sessions,
         topics: &mut Topics,
@@ -94,7 +94,7 @@ impl Successor {
             return false;
         };
         send_passed(stream, passed);
-        topics.follow(std::mem::take(&mut self.interest), self.has_gap);
+        topics.resume_after_move(std::mem::take(&mut self.interest), self.has_gap);
         sessions.close(std::mem::replace(former, self.slot));
         true
     }

@@ -167,7 +167,7 @@ impl HeldTopics {
             let stream = sessions.stream(self.slot).ok_or(Broken)?;
             has_changed |= topics.advance(context, stream, successor.wanted(), filter)?;
             successor.advance(sessions, topics, self.slot)?;
-            if !successor.succeed(sessions, topics, &mut self.slot) {
+            if !successor.try_take_over(sessions, topics, &mut self.slot) {
                 break;
             }
             self.successor = None;

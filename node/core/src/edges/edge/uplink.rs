@@ -155,10 +155,13 @@ impl Uplink {
                 let sent = Time::from_nanos(sent);
                 let now = context.now;
                 let probe = Probe::new(sent, now, reading, Time::from_millis(steady));
-                let probe = self.probe.take().map_or(probe, |it| probe.after(it));
+                let probe = self
+                    .probe
+                    .take()
+                    .map_or(probe, |it| probe.combined_with(it));
                 if clock.is_settled_by(context, &probe) {
                     self.round_trip = Some(now.saturating_sub(sent));
-                    clock.measure(context, &probe);
+                    clock.apply_probe(context, &probe);
                 } else {
                     self.probe = Some(probe);
                     self.pinged_at = None;

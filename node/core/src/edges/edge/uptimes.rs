@@ -40,7 +40,7 @@ impl Uptimes {
 
     /// Records the uptime of the node `from`, and the uptimes of other processes that it passes on.
     /// Then forgets surplus ended processes, except those in `needed`.
-    pub(super) fn learn(
+    pub(super) fn record_readings(
         &mut self,
         context: &Context<'_>,
         from: Instance,
@@ -49,7 +49,7 @@ impl Uptimes {
     ) {
         let mesh = context.base.mesh();
         let lead = readings.uptime - nanos(context.now);
-        self.note(context, from.0, lead);
+        self.record_lead(context, from.0, lead);
 
         for &(node, further) in readings
             .leads
@@ -59,7 +59,7 @@ impl Uptimes {
             let known = self.lead_of(context, node);
             let may_improve = known.is_none() || !mesh.is_live(Instance(node));
             if may_improve && known < Some(lead + further - UPTIME_JITTER) {
-                self.note(context, node, lead + further);
+                self.record_lead(context, node, lead + further);
             }
         }
 
@@ -73,7 +73,7 @@ impl Uptimes {
         }
     }
 
-    fn note(&mut self, context: &Context<'_>, node: u64, lead: Nanos) {
+    fn record_lead(&mut self, context: &Context<'_>, node: u64, lead: Nanos) {
         let seconds = self.0.entry(node).or_default();
         let second = context.now.as_secs();
         match seconds.back_mut() {

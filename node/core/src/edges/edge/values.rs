@@ -78,6 +78,7 @@ pub(super) struct Confirmed {
 }
 
 impl EdgeValues {
+    /// Opens the internal clients that watch the edge's last values and publish the hub's.
     pub(super) fn open(context: &mut Context<'_>, rules: &EdgeRules) -> Self {
         let mut watcher = Subscriber::open(context, &Owner::default());
         let prefixes = rules
@@ -179,7 +180,7 @@ impl EdgeValues {
 
     /// Reads the values that were newly published at the edge, and the new writes in the outbox.
     /// Returns the written topics that had no write in the outbox before.
-    pub(super) fn watch(
+    pub(super) fn read_local_writes(
         &mut self,
         context: &mut Context<'_>,
         rules: &EdgeRules,
@@ -204,7 +205,7 @@ impl EdgeValues {
         let nodes = context.base.mesh().live().len() + 1;
         self.mirror.set_guarded(nodes > 1 && self.is_watching);
         self.mirror
-            .limit(context.base.rules.kept_size().saturating_mul(2 * nodes));
+            .limit_memory(context.base.rules.kept_size().saturating_mul(2 * nodes));
 
         let names = self.writes.read(context, rules, clock, is_online);
         self.following.note_written(&names);
@@ -214,7 +215,7 @@ impl EdgeValues {
     /// Puts the values that the edge had before its first contact with the hub into the outbox.
     /// They get the oldest stamp, so they replace none of the hub's values. Returns `false` if this
     /// node has not finished reading the edge's values.
-    pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
+    pub(super) fn offer_initial_values(&self, context: &mut Context<'_>) -> bool {
         if self.phase == Phase::Reading {
             return false;
         }
@@ -226,6 +227,8 @@ impl EdgeValues {
         true
     }
 
+    /// Publishes the hub's values where the edge's differ. Periodically retries postponed writes
+    /// and unconfirmed subscriptions.
     pub(super) fn handle_tick(
         &mut self,
         context: &mut Context<'_>,
@@ -237,13 +240,13 @@ impl EdgeValues {
         if self.phase != Phase::Running || !context.base.may_read(self.publisher) {
             return;
         }
-        self.settle(written, context.now);
+        self.reconcile(written, context.now);
         self.publish(context, written, clock);
         if self.next_retry <= context.now {
             self.next_retry = context.now + VALUES_RETRY_EVERY;
             self.writes.retry(context, stream);
             if !self.is_confirmed() {
-                self.ask(context, stream, wanted);
+                self.request_values(context, stream, wanted);
             }
         }
     }
@@ -252,7 +255,7 @@ impl EdgeValues {
         self.following.is_confirmed() && self.interest.confirmed() == self.interest.asked()
     }
 
-    fn settle(&mut self, written: &Prefixes, now: Time) {
+    fn reconcile(&mut self, written: &Prefixes, now: Time) {
         let interest = &self.interest;
         let own = self.following.topics();
         // Drop the value of another site that nobody reads any more, as if the hub lacked it. It
@@ -267,12 +270,12 @@ impl EdgeValues {
         };
         let is_written = |name: &[u8]| written.covers(name) && !own.excludes(name);
         self.mirror
-            .settle(&self.writes, is_confirmed, is_written, now);
+            .reconcile(&self.writes, is_confirmed, is_written, now);
     }
 
     /// Asks the hub for the `wanted` values, unless it has confirmed them. Does nothing while an
     /// earlier request is unanswered.
-    fn ask(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Rc<Wanted>) {
+    fn request_values(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Rc<Wanted>) {
         if self.interest.is_waiting() || self.compared.is_some() {
             return;
         }
@@ -287,8 +290,9 @@ impl EdgeValues {
             return;
         }
 
-        self.compare(context, stream, &request);
-        self.following.change(request.followed, &self.comparison);
+        self.begin_comparison(context, stream, &request);
+        self.following
+            .set_prefixes(request.followed, &self.comparison);
         self.compared = Some(Rc::new(request.subscribed));
         self.ask_if_compared(stream);
     }
@@ -312,7 +316,7 @@ impl EdgeValues {
     }
 
     /// Tells the hub which values the edge has under the new prefixes of a request.
-    fn compare(&mut self, context: &Context<'_>, stream: &mut Stream, request: &Request) {
+    fn begin_comparison(&mut self, context: &Context<'_>, stream: &mut Stream, request: &Request) {
         let asked = self.interest.asked();
         let own = self.following.topics();
         let subscribed = request.subscribed.iter().filter(|it| !asked.covers(it));
@@ -342,10 +346,12 @@ impl EdgeValues {
             && let Some(wanted) = self.compared.take()
         {
             self.following.send(stream);
-            self.interest.ask(&wanted, stream);
+            self.interest.request_subscriptions(&wanted, stream);
         }
     }
 
+    /// Asks the hub for the `wanted` values if they have changed, and sends the writes in the
+    /// outbox. Sends nothing until this node has read the edge's values.
     pub(super) fn send(
         &mut self,
         context: &mut Context<'_>,
@@ -358,11 +364,11 @@ impl EdgeValues {
         match self.phase {
             Phase::Reading => return,
             Phase::Read => {
-                self.ask(context, stream, wanted);
+                self.request_values(context, stream, wanted);
                 self.phase = Phase::Running;
             }
             Phase::Running if !Rc::ptr_eq(&self.wanted, wanted) => {
-                self.ask(context, stream, wanted)
+                self.request_values(context, stream, wanted)
             }
             Phase::Running | Phase::Storing => {}
         }
@@ -380,6 +386,8 @@ impl EdgeValues {
         }
     }
 
+    /// Handles the hub's frames, and publishes its values at the edge. Pauses while the internal
+    /// publisher is under back-pressure.
     pub(super) fn receive(
         &mut self,
         context: &mut Context<'_>,
@@ -398,7 +406,7 @@ impl EdgeValues {
                     self.stepped_by = Some(nanos(context.now) - nanos(Time::from_millis(millis)));
                 }
                 Frame::Clock(reading) if self.knows_time(context, clock) => {
-                    clock.observe(context, reading)
+                    clock.advance_to(context, reading)
                 }
                 // Ignore this reading of the hub's clock, because no ping has measured that clock
                 // since its last jump. Adjusting the estimate now would hide the jump from the next
@@ -434,7 +442,7 @@ impl EdgeValues {
                     let own = self.following.topics();
                     let is_subscribed = |name: &[u8]| asked.covers(name) || own.has(name);
                     self.mirror.handle_subscribed(is_subscribed);
-                    self.settle(written, context.now);
+                    self.reconcile(written, context.now);
                     self.phase = if is_complete {
                         Phase::Storing
                     } else {

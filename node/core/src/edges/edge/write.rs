@@ -97,7 +97,7 @@ impl Moment {
 /// Turns the last values that programs have written into tasks for the outbox, in place. These
 /// values are the entries of `messages` that are addressed to the internal group with an empty
 /// name.
-pub(super) fn redirect(
+pub(super) fn redirect_to_outbox(
     context: &mut Context<'_>,
     messages: &mut Vec<Grouped>,
     rules: &EdgeRules,
@@ -119,7 +119,7 @@ pub(super) fn redirect(
             let stamp = WrittenAt::At(clock.next_moment(context, stored_offset));
             *message = Grouped {
                 receipt: message.receipt,
-                ..task(&message.body, stamp)
+                ..outbox_task(&message.body, stamp)
             };
         } else if let Some(receipt) = message.receipt {
             context.base.patterns.router.handle_group_has(receipt, None);
@@ -131,7 +131,7 @@ pub(super) fn redirect(
 /// Adds a value that the edge already has to the outbox for the hub.
 pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Serialize) {
     let queues = &mut context.base.patterns.queues;
-    let body = task(message, stamp).body;
+    let body = outbox_task(message, stamp).body;
     queues.append_to_outbox(&OUTBOX, body, Time::ZERO, context.now);
 }
 
@@ -141,7 +141,7 @@ pub(super) fn offer(context: &mut Context<'_>, message: &Bytes, time: Option<Sta
     append(context, message, (WrittenAt::IfLost, time));
 }
 
-fn task(message: &Bytes, stamp: impl Serialize) -> Grouped {
+fn outbox_task(message: &Bytes, stamp: impl Serialize) -> Grouped {
     let topic = first_frame(message);
     let mut body = Vec::new();
     for frame in [
@@ -173,6 +173,8 @@ pub(super) struct Write {
 }
 
 impl Write {
+    /// Decodes a task in the outbox of values, whose frames are the topic, the stamp and then the
+    /// message. Returns `None` if the task is malformed.
     pub(super) fn parse(position: u64, id: OutboxId, body: &Bytes) -> Option<Self> {
         let (_, stamp) = frames(body, 0..body.len()).nth(1)?;
         let message = body.slice_ref(body.get(stamp.end..)?);
@@ -212,7 +214,12 @@ impl Write {
     /// Whether this write was made after `other`. Their positions in the outbox cannot tell,
     /// because merging copies of the queue reorders it. Nor can their stamps, because the hub's
     /// clock can jump.
-    pub(super) fn follows(&self, other: &Self, context: &Context<'_>, clock: &HubClock) -> bool {
+    pub(super) fn is_later_than(
+        &self,
+        other: &Self,
+        context: &Context<'_>,
+        clock: &HubClock,
+    ) -> bool {
         let uptime = |node, at: Moment| {
             Some(Saturating(i128::from(at.uptime)) - clock.uptimes().lead_of(context, node)?)
         };

@@ -200,7 +200,7 @@ impl Writes {
             self.unsent.insert(position, write.name.clone());
             let at = topic
                 .unsent
-                .partition_point(|it| write.follows(it, context, clock));
+                .partition_point(|it| write.is_later_than(it, context, clock));
             topic.unsent.insert(at, write);
         }
 
@@ -212,7 +212,7 @@ impl Writes {
         }
 
         for name in grown {
-            self.compact(&name, is_online, &mut replaced);
+            self.drop_superseded(&name, is_online, &mut replaced);
         }
         let queues = &mut context.base.patterns.queues;
         queues.end_in_outbox(&OUTBOX, &replaced, None, context.now);
@@ -222,7 +222,7 @@ impl Writes {
     /// Drops a topic's unsent writes that precede its last `keep` committed ones, and adds their
     /// ids to `replaced`. It does so only if they cannot be sent soon: the edge is offline, the hub
     /// does not permit the topic, or the backlog is long.
-    fn compact(&mut self, name: &Bytes, is_online: bool, replaced: &mut Vec<OutboxId>) {
+    fn drop_superseded(&mut self, name: &Bytes, is_online: bool, replaced: &mut Vec<OutboxId>) {
         let topic = self.topics.get_mut(name).expect("it has a write");
         let waits = !is_online || topic.is_held || self.unsent.len() >= LONG_BACKLOG;
         let has_surplus = topic.keep > 0 && topic.unsent.len() > topic.keep;
@@ -243,6 +243,8 @@ impl Writes {
         }
     }
 
+    /// Sends unsent writes in the order of the outbox, as far as the window allows. Adjusts their
+    /// stamps so that each topic's writes keep the order in which they were made.
     pub(super) fn send(
         &mut self,
         context: &mut Context<'_>,
@@ -276,7 +278,7 @@ impl Writes {
             self.unsent.remove(&write.position);
             let mut time = write.time(eras);
             match &topic.latest {
-                Some((latest, other)) if !write.follows(other, context, clock) => {
+                Some((latest, other)) if !write.is_later_than(other, context, clock) => {
                     time = time.min(latest.saturating_sub(1));
                 }
                 latest => {
@@ -288,7 +290,7 @@ impl Writes {
             }
 
             if topic.is_held || !fits(&write.message, terms.limits()) {
-                self.end(context, &write, Some(TOO_LARGE));
+                self.remove_from_outbox(context, &write, Some(TOO_LARGE));
             } else if topic.postponed > 0 && topic.keep > 1 {
                 topic.postponed += 1;
                 self.postponed.push((time, write));
@@ -298,6 +300,8 @@ impl Writes {
         }
     }
 
+    /// Resends the postponed writes of topics that have no write in flight. Gives up those that a
+    /// newer, accepted write has overtaken.
     pub(super) fn retry(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
         invariant("the topics count all writes", || {
             let count = |it: &Topic| it.unsent.len() + it.sent + it.postponed;
@@ -318,7 +322,7 @@ impl Writes {
             topic.postponed -= 1;
             let loss = (topic.keep > 1).then_some(OVERTAKEN);
             if time < topic.accepted {
-                self.end(context, &write, loss)
+                self.remove_from_outbox(context, &write, loss)
             } else {
                 self.transmit(context, stream, time, write)
             }
@@ -362,6 +366,8 @@ impl Writes {
         self.sent.insert(write.id, (time, write));
     }
 
+    /// Handles the hub's answer to a write. An ack or a final refusal removes the write from the
+    /// outbox. After a temporary refusal, it is retried later.
     pub(super) fn handle_answer(
         &mut self,
         context: &mut Context<'_>,
@@ -377,7 +383,7 @@ impl Writes {
         match answer {
             Ok(()) => {
                 topic.accepted = topic.accepted.max(time);
-                self.end(context, &write, None);
+                self.remove_from_outbox(context, &write, None);
             }
             Err((code, _)) if code == DEFERRED && topic.keep == 1 => {
                 topic.postponed += 1;
@@ -388,13 +394,18 @@ impl Writes {
                 topic.postponed += 1;
                 self.postponed.push((time, write));
             }
-            Err((_, text)) => self.end(context, &write, Some(&text)),
+            Err((_, text)) => self.remove_from_outbox(context, &write, Some(&text)),
         }
     }
 
     /// Removes a write from the outbox. With a `refusal`, the write becomes a dead letter, unless
     /// it is only an old value that was resent in case the hub had lost it.
-    fn end(&mut self, context: &mut Context<'_>, write: &Write, refusal: Option<&str>) {
+    fn remove_from_outbox(
+        &mut self,
+        context: &mut Context<'_>,
+        write: &Write,
+        refusal: Option<&str>,
+    ) {
         self.ids.remove(&write.id);
         let topic = &self.topics[&write.name];
         if topic.sent + topic.postponed + topic.unsent.len() == 0 {

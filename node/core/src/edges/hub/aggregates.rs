@@ -54,7 +54,7 @@ impl Aggregates {
     }
 
     /// Notes the prefixes that the hub's programs subscribe to now.
-    pub(super) fn review(&mut self, subscribed: &BTreeSet<&[u8]>, now: Time) {
+    pub(super) fn update_subscribed(&mut self, subscribed: &BTreeSet<&[u8]>, now: Time) {
         self.next_review = now + AGGREGATE_REVIEW_EVERY;
         self.all.retain(|_, until| now < *until);
         self.ended
@@ -135,7 +135,7 @@ mod tests {
         for number in 0..90 {
             let name = name_of(number);
             let now = Time::from_secs(number * seconds);
-            aggregates.review(&BTreeSet::from([name.as_bytes()]), now);
+            aggregates.update_subscribed(&BTreeSet::from([name.as_bytes()]), now);
         }
         aggregates.iter().cloned().collect()
     }
@@ -164,7 +164,7 @@ mod tests {
                 .filter(|_| second % 2 == 0)
                 .map(String::as_bytes)
                 .collect();
-            aggregates.review(&present, Time::from_secs(second));
+            aggregates.update_subscribed(&present, Time::from_secs(second));
         }
         assert_eq!(aggregates.iter().count(), 0);
     }

@@ -48,14 +48,15 @@ impl Hub {
         }
     }
 
+    /// Ends uplink sessions and closes connections until their buffers fit the memory budget.
     pub(super) fn check_budget(&mut self, context: &mut Context<'_>) {
         invariant("internal clients end with their sessions", || {
             !self.sessions.is_empty() || context.common.internal_clients() == 0
         });
         context.common.grown = 0;
-        for buffer in self.excess(context) {
+        for buffer in self.buffers_to_drop(context) {
             match buffer {
-                Buffer::Session(id) => self.end(context, id),
+                Buffer::Session(id) => self.end_session(context, id),
                 Buffer::Unwritten(client) => {
                     self.disconnect(context, client);
                     context.output(Output::CloseClient(client));
@@ -67,7 +68,7 @@ impl Hub {
     /// Chooses buffers of uplinks to drop until the rest fits the memory budget. Each time, it
     /// picks the client rule that uses the most memory, that rule's largest connection, and that
     /// connection's largest buffer.
-    fn excess(&self, context: &Context<'_>) -> Vec<Buffer> {
+    fn buffers_to_drop(&self, context: &Context<'_>) -> Vec<Buffer> {
         let sessions = self.sessions.iter().map(|(id, session)| {
             (
                 session.memory(),

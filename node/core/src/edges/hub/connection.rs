@@ -60,6 +60,7 @@ impl Connection {
         }
     }
 
+    /// Records which edge is on this connection, and which version of the protocol it speaks.
     pub(super) fn handle_hello(
         &mut self,
         context: &Context<'_>,
@@ -130,6 +131,7 @@ impl Connection {
 }
 
 impl Hub {
+    /// Records that the edge is still online, and answers with a reading of the hub's clock.
     pub(super) fn handle_ping(&mut self, context: &mut Context<'_>, client: ClientId, sent: u64) {
         let connection = &self.connections[&client];
         invariant(
@@ -143,7 +145,7 @@ impl Hub {
         );
         if connection.departure != Departure::Moved {
             self.roster.note_online(context, client, connection);
-            self.custodies.confirm(connection, context.now);
+            self.custodies.apply_current_report(connection, context.now);
         }
 
         if connection.protocol < 2 {

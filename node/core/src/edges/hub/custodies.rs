@@ -54,7 +54,7 @@ impl Hub {
         self.custodies.overflowed.clear();
         for key in self.custodies.reported(now) {
             self.custodies
-                .change(key, |it| it.reported_until = Time::ZERO);
+                .update_entry(key, |it| it.reported_until = Time::ZERO);
         }
         names
     }
@@ -64,14 +64,14 @@ impl Custodies {
     /// Records an edge's statement about its stored data. Reports a loss to operators if the edge
     /// has started empty, although an earlier run may have held acked data that the hub lacks.
     /// Earlier runs are looked up under all names of the edge.
-    pub(super) fn judge(&mut self, context: &mut Context<'_>, connection: &Connection) {
+    pub(super) fn check_for_loss(&mut self, context: &mut Context<'_>, connection: &Connection) {
         let (Some(edge), Some(new)) = (&connection.edge, connection.custody) else {
             return;
         };
 
         let names = edge.aliases.iter().chain([&edge.name]);
         for name in names.filter(|_| new.founder.is_some()) {
-            self.change((name.clone(), edge.client.clone()), |known| {
+            self.update_entry((name.clone(), edge.client.clone()), |known| {
                 if known.custody.is_open && known.custody.founder != new.founder {
                     known.reported_until = context.now + EDGE_LOSS_REPORTED_FOR;
                     context.output(Output::EdgeEmptied(name.clone()));
@@ -84,7 +84,7 @@ impl Custodies {
             });
         }
 
-        self.confirm(connection, context.now);
+        self.apply_current_report(connection, context.now);
         // If the edge shuts down with nothing left to send, tell the hub's other nodes at once. The
         // edge could restart empty and reach one of them before the next tick, and that node would
         // report a loss.
@@ -99,10 +99,10 @@ impl Custodies {
     /// Applies what an edge has reported on its current uplink: whether it may hold data that the
     /// hub lacks, and whether its outbox is full. This overrides a late report from a former
     /// uplink.
-    pub(super) fn confirm(&mut self, connection: &Connection, now: Time) {
+    pub(super) fn apply_current_report(&mut self, connection: &Connection, now: Time) {
         if let (Some(edge), Some(new)) = (&connection.edge, connection.custody) {
             let key = (edge.name.clone(), edge.client.clone());
-            self.change(key, |it| it.custody.is_open = new.is_open);
+            self.update_entry(key, |it| it.custody.is_open = new.is_open);
             if new.is_outbox_full && self.overflowed.len() < MAX_EDGES {
                 self.overflowed
                     .insert(edge.name.clone(), now + EDGE_LOSS_REPORTED_FOR);
@@ -152,6 +152,8 @@ impl Custodies {
         }
     }
 
+    /// Shares the changed entries with the hub's other nodes. Forgets edges that have left the
+    /// `roster`, unless their loss is still being reported.
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>, roster: &Roster) {
         let now = context.now;
         self.overflowed.retain(|_, until| now < *until);
@@ -162,7 +164,7 @@ impl Custodies {
             .into_iter()
             .filter(|it| roster.is_shared(it))
         {
-            self.change(key, |it| it.reported_until = Time::ZERO);
+            self.update_entry(key, |it| it.reported_until = Time::ZERO);
         }
 
         // Send the changed entries to the hub's other nodes. A node drops the entries of unknown
@@ -183,7 +185,7 @@ impl Custodies {
             .collect()
     }
 
-    fn change(&mut self, key: Key, change: impl FnOnce(&mut Entry)) {
+    fn update_entry(&mut self, key: Key, change: impl FnOnce(&mut Entry)) {
         let old = self.edges.get(&key).copied();
         let mut new = old.unwrap_or_default();
         change(&mut new);

@@ -25,9 +25,10 @@ impl Hub {
     /// result to the edge's uplink sessions for topics and for the outbox of acked messages.
     pub(super) fn review_demand(&mut self, context: &mut Context<'_>) {
         self.subscribers.share(context, &self.rules);
-        let subscribers = self.subscribers.all(context.base, &self.rules);
+        let subscribers = self.subscribers.all_prefixes(context.base, &self.rules);
         let mut demand = Demand::of(context.base.router(), &self.rules, subscribers);
-        self.aggregates.review(&demand.subscribers, context.now);
+        self.aggregates
+            .update_subscribed(&demand.subscribers, context.now);
         let offers = self.offer_aggregates(&mut demand);
         let is_steady = |prefix: &[u8]| self.aggregates.is_steady(prefix, context.now);
 
@@ -153,6 +154,8 @@ struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
+    /// Collects the hub's demand from its subscriptions, groups and feeds. Leaves out subscriptions
+    /// to system topics, and to prefixes that have only last values.
     fn of(router: &'a Router, rules: &HubRules, subscribers: Vec<&'a [u8]>) -> Self {
         let mut prefixes = BTreeMap::new();
         let mut groups = BTreeSet::<(&[u8], &[u8])>::new();

@@ -59,6 +59,7 @@ impl Following {
         }
     }
 
+    /// Subscribes to the `added` prefixes, and stops following the `removed` ones.
     pub(super) fn change(
         &mut self,
         context: &mut Context<'_>,

@@ -95,6 +95,8 @@ impl Known {
         Ok(all)
     }
 
+    /// Handles the edge's step in a comparison of last values: its checksums, or a list of the
+    /// values that it has. A step out of order is a protocol error.
     pub(super) fn handle(
         &mut self,
         context: &mut Context<'_>,
@@ -154,13 +156,13 @@ impl Known {
                 }
             }
             if self.values.len() > max_values || matches!(frame, Frame::Subscribed(_)) {
-                self.answer(context, stream);
+                self.report_differences(context, stream);
             }
         }
         Ok(())
     }
 
-    fn answer(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
+    fn report_differences(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
         let survey = self.survey.take().expect("it has ended");
         context.close(survey.subscriber.client());
         let at_edge = &survey.sums;

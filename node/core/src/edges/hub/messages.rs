@@ -171,6 +171,8 @@ impl Messages {
         }
     }
 
+    /// Queues the edge's messages for publishing, until the window is full. The session's first
+    /// frame must be a `Subscribe`, with the demand that the edge knows.
     fn read_frames(
         &mut self,
         context: &mut Context<'_>,
@@ -277,6 +279,8 @@ impl Messages {
         Ok(true)
     }
 
+    /// Applies the hub's current demand to the list of receivers, and tells the edge what has
+    /// changed.
     fn follow_demand(
         &mut self,
         context: &Context<'_>,

@@ -51,7 +51,7 @@ impl Open {
 impl Presence {
     /// Records that an uplink of this node is still open or has closed, and queues that update for
     /// the hub's other nodes.
-    pub(super) fn note(&mut self, mut contact: Contact, now: Time) {
+    pub(super) fn record_own_contact(&mut self, mut contact: Contact, now: Time) {
         let key = (contact.name.clone(), contact.client.clone());
         contact.namesake = self.other_than(&key, contact.edge).and_then(|it| it.edge);
         if self.unsent.len() < MAX_CONTACTS {
@@ -60,6 +60,8 @@ impl Presence {
         self.merge(contact, now);
     }
 
+    /// Records an update on an uplink. A contact that lasts no time means that the uplink has
+    /// closed. Beyond [`MAX_CONTACTS`], new uplinks are ignored.
     pub(super) fn merge(&mut self, contact: Contact, now: Time) {
         let key = (contact.name.clone(), contact.client.clone());
         let uplinks = self.names.entry(key.clone()).or_default();
@@ -103,7 +105,7 @@ impl Presence {
 
     /// Describes this node's open uplinks, for another node of the hub that may have missed the
     /// updates on them.
-    pub(super) fn own(&self, base: &Base) -> Vec<Contact> {
+    pub(super) fn own_contacts(&self, base: &Base) -> Vec<Contact> {
         self.names
             .values()
             .flat_map(BTreeMap::values)
@@ -124,7 +126,7 @@ impl Presence {
 
     /// Whether an edge is connected under this name.
     pub(super) fn is_connected(&self, key: &Key) -> bool {
-        self.of(key).any(|it| !it.is_alias)
+        self.live_contacts(key).any(|it| !it.is_alias)
     }
 
     /// Whether two running edges use this name. Two uplinks with different edge ids do not prove
@@ -143,10 +145,11 @@ impl Presence {
     /// The first open uplink under the edge name `key` whose edge id is known and differs from
     /// `edge`.
     fn other_than(&self, key: &Key, edge: Option<u64>) -> Option<&Contact> {
-        self.of(key).find(|it| it.edge.is_some() && it.edge != edge)
+        self.live_contacts(key)
+            .find(|it| it.edge.is_some() && it.edge != edge)
     }
 
-    fn of(&self, key: &Key) -> impl Iterator<Item = &Contact> + use<'_> {
+    fn live_contacts(&self, key: &Key) -> impl Iterator<Item = &Contact> + use<'_> {
         self.names
             .get(key)
             .into_iter()

@@ -56,6 +56,8 @@ impl Proxy {
         queues.handle_stalled(self.client, !is_online, context.now);
     }
 
+    /// Passes the commands of an edge's client to the hub's patterns, and the answers and tasks
+    /// back to the edge.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -104,14 +106,14 @@ impl Proxy {
         }
 
         while stream.has_room() {
-            let Some(frame) = self.held.take().or_else(|| self.take(context)) else {
+            let Some(frame) = self.held.take().or_else(|| self.take_frame(context)) else {
                 if self.is_retiring && context.base.is_idle(client) && stream.has_empty_lanes() {
                     self.is_retiring = false;
                     stream.send(&Frame::Idle);
                 }
                 if stream.is_moving() && stream.has_empty_lanes() && !self.has_listed_tasks {
                     self.has_listed_tasks = true;
-                    stream.send(&holding(context.base, client));
+                    stream.send(&holding_frame(context.base, client));
                 }
                 break;
             };
@@ -154,7 +156,7 @@ impl Proxy {
         Some(())
     }
 
-    fn take(&mut self, context: &mut Context<'_>) -> Option<Frame> {
+    fn take_frame(&mut self, context: &mut Context<'_>) -> Option<Frame> {
         let first = context.take_segment(self.client)?;
         let mut bytes = first.bytes().to_vec();
         // Append segments until the last message is complete, because a large body comes in a
@@ -177,7 +179,7 @@ impl Proxy {
 /// Builds the frame that tells the edge which unfinished tasks a worker has from this draining
 /// node. The list has a limit. The edge sends reports on unlisted tasks to the hub's next node,
 /// which passes them to the queues' owners.
-fn holding(base: &Base, client: ClientId) -> Frame {
+fn holding_frame(base: &Base, client: ClientId) -> Frame {
     let mut tasks: Vec<_> = base
         .queues()
         .workers()

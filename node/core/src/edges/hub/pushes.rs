@@ -32,6 +32,8 @@ impl Pushes {
         }
     }
 
+    /// Acks the tasks that the hub's queues have accepted, and pushes the edge's next tasks. Fails
+    /// if a queue has refused a task.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

@@ -111,6 +111,8 @@ impl Receivers {
         !self.absent.is_empty() || !self.held.is_zero()
     }
 
+    /// Replaces the hub's demand. Notes which groups and subscribers have left, so that their
+    /// messages can be held back, and which have returned.
     pub(super) fn set_demand(&mut self, demand: &BTreeSet<Bytes>, earlier: &mut Waited, now: Time) {
         let mut before = std::mem::take(&mut self.present);
         let dated = |name: &Bytes| (name.clone(), before.remove(name).unwrap_or(now));

@@ -17,6 +17,9 @@ use crate::wire::edges::{Failure, Frame};
 /// The most services that a node of an edge can offer. An ordinary client has the same limit.
 const MAX_SERVICES: usize = 1000;
 
+/// The most characters of an edge's error text that are passed on when it has lost a request.
+const MAX_ERROR_CHARS: usize = 1024;
+
 /// The hub's end of an uplink session for requests. For each service of the edge, an internal
 /// client acts as a worker at the hub.
 ///
@@ -26,7 +29,7 @@ const MAX_SERVICES: usize = 1000;
 #[derive(Debug)]
 pub(super) struct Requests {
     requester: ClientId,
-    workers: BTreeMap<Bytes, (ClientId, u32)>,
+    workers: BTreeMap<Bytes, Worker>,
     /// The hub's unanswered requests to the edge's services, each with the internal client that has
     /// accepted it as a worker.
     outstanding: Outstanding<ClientId>,
@@ -35,6 +38,14 @@ pub(super) struct Requests {
     is_resumed: bool,
     /// Whether this node drains, and no longer waits for the edge to move.
     is_retired: bool,
+}
+
+/// The internal client that represents one of the edge's services at the hub.
+#[derive(Debug)]
+struct Worker {
+    client: ClientId,
+    /// The credit with which the edge offers the service, or 0 if it no longer does.
+    credit: u32,
 }
 
 impl Requests {
@@ -51,7 +62,7 @@ impl Requests {
     pub(super) fn clients(&self) -> impl Iterator<Item = ClientId> {
         self.workers
             .values()
-            .map(|(worker, _)| *worker)
+            .map(|worker| worker.client)
             .chain([self.requester])
     }
 
@@ -86,16 +97,14 @@ impl Requests {
     }
 
     pub(super) fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
-        for (service, (worker, credit)) in &self.workers {
-            register(
-                context,
-                *worker,
-                service,
-                if is_online { *credit } else { 0 },
-            );
+        for (service, worker) in &self.workers {
+            let credit = if is_online { worker.credit } else { 0 };
+            register(context, worker.client, service, credit);
         }
     }
 
+    /// Exchanges requests and replies with the edge, and updates which services it offers. Fails if
+    /// the edge breaks the protocol, or if the resumed session could resend expired requests.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -133,6 +142,8 @@ impl Requests {
             self.serve(context, owner, BTreeMap::new());
         }
 
+        // Send the waiting requests first, because `read_workers` skips a service that has any.
+        // The second call sends those that were just read.
         let has_room = stream.has_room();
         self.send(context, stream);
         if has_room {
@@ -157,29 +168,16 @@ impl Requests {
     /// Takes new requests from the internal clients that represent the edge's services, and queues
     /// them for the uplink. A service that still has unsent requests is skipped.
     fn read_workers(&mut self, context: &mut Context<'_>) {
-        self.workers.retain(|service, (worker, credit)| {
-            let mut requests = Vec::new();
+        self.workers.retain(|service, worker| {
             if !self.outstanding.has_waiting(service) {
-                context.read(*worker, |message| {
-                    if message.first() != b"$zmesh.error" {
-                        requests.push(Request {
-                            id: Bytes::copy_from_slice(message.first()),
-                            service: service.clone(),
-                            body: message.from(1),
-                        });
-                    }
-                });
+                worker.read_requests(context, service, &mut self.outstanding);
             }
 
-            for request in requests {
-                let until = context.base.services().deadline_at(*worker, &request.id);
-                self.outstanding.add(request, *worker, until, context.now);
-            }
-
-            let is_needed = *credit > 0 || context.base.services().in_flight_of(*worker) > 0;
+            let is_needed = worker.is_needed(context);
             if !is_needed {
-                self.outstanding.take_sent(|it| it == worker);
-                context.close(*worker);
+                self.outstanding
+                    .take_sent(|client| *client == worker.client);
+                context.close(worker.client);
             }
             is_needed
         });
@@ -195,7 +193,8 @@ impl Requests {
                 context.command(worker, &[b"$zmesh.fail-request", id, text.as_bytes()], b"")
             }
             Err((_, text)) => {
-                let text = format!("at an edge: {}", String::from_iter(text.chars().take(1024)));
+                let text = String::from_iter(text.chars().take(MAX_ERROR_CHARS));
+                let text = format!("at an edge: {text}");
                 context
                     .base
                     .patterns
@@ -211,23 +210,60 @@ impl Requests {
             if count < MAX_SERVICES && super::steps::has_room(context, count) {
                 self.workers
                     .entry(service.clone())
-                    .or_insert_with(|| (context.open(ClientKind::Dealer, owner), 0));
+                    .or_insert_with(|| Worker {
+                        client: context.open(ClientKind::Dealer, owner),
+                        credit: 0,
+                    });
             }
         }
-        for (service, (worker, credit)) in &mut self.workers {
+        for (service, worker) in &mut self.workers {
             let new = offers.get(service).copied().unwrap_or(0);
-            if *credit != new {
-                *credit = new;
-                register(context, *worker, service, new);
+            if worker.credit != new {
+                worker.credit = new;
+                register(context, worker.client, service, new);
             }
         }
     }
 
     pub(super) fn close(self, context: &mut Context<'_>) {
         context.close(self.requester);
-        for (worker, _) in self.workers.into_values() {
-            context.close(worker);
+        for worker in self.workers.into_values() {
+            context.close(worker.client);
         }
+    }
+}
+
+impl Worker {
+    /// Moves the requests that the hub has given to this worker into `outstanding`.
+    fn read_requests(
+        &self,
+        context: &mut Context<'_>,
+        service: &Bytes,
+        outstanding: &mut Outstanding<ClientId>,
+    ) {
+        let mut requests = Vec::new();
+        context.read(self.client, |message| {
+            if message.first() != b"$zmesh.error" {
+                requests.push(Request {
+                    id: Bytes::copy_from_slice(message.first()),
+                    service: service.clone(),
+                    body: message.from(1),
+                });
+            }
+        });
+
+        for request in requests {
+            let until = context
+                .base
+                .services()
+                .deadline_at(self.client, &request.id);
+            outstanding.add(request, self.client, until, context.now);
+        }
+    }
+
+    /// Whether the edge still offers the service, or has yet to answer one of its requests.
+    fn is_needed(&self, context: &Context<'_>) -> bool {
+        self.credit > 0 || context.base.services().in_flight_of(self.client) > 0
     }
 }
 

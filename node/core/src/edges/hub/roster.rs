@@ -23,7 +23,7 @@ pub(super) const MAX_EDGES: usize = 20_000;
 const REPORTS: usize = 128;
 
 /// The name of an edge, and the name of its client rule. The rule keeps an edge from posing as an
-/// edge with other rights.
+/// edge with other rights. Notices between the hub's nodes carry the key as this pair.
 pub(super) type Key = (String, String);
 
 /// All edges that the hub knows, online or not.
@@ -74,7 +74,7 @@ impl Roster {
     pub(in crate::edges) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
         if !self.edges.is_empty() {
             let edges = self.edges.values().map(|it| it.current(context.base));
-            let contacts = self.presence.own(context.base);
+            let contacts = self.presence.own_contacts(context.base);
             for notice in [Notice::Contacts(contacts), Notice::Edges(edges.collect())] {
                 context.common.members.send(context.base, peer, notice);
             }
@@ -111,8 +111,7 @@ impl Roster {
     /// Adds an edge that this node's disk remembers. The hub's other nodes are told on the next
     /// tick.
     pub(super) fn restore(&mut self, context: &mut Context<'_>, edge: KnownEdge) {
-        self.changed
-            .insert((edge.name.clone(), edge.client.clone()));
+        self.changed.insert(key_of(&edge));
         self.merge(context, edge);
     }
 
@@ -124,7 +123,7 @@ impl Roster {
         client: ClientId,
         connection: &Connection,
     ) {
-        self.note(context, client, connection, true);
+        self.record_uplink(context, client, connection, true);
     }
 
     /// Like [`Self::note_online`], for an edge that has disconnected.
@@ -134,10 +133,12 @@ impl Roster {
         client: ClientId,
         connection: &Connection,
     ) {
-        self.note(context, client, connection, false);
+        self.record_uplink(context, client, connection, false);
     }
 
-    fn note(
+    /// Records the state of a connection's uplink, and updates its edge's row unless the edge has
+    /// moved to another node.
+    fn record_uplink(
         &mut self,
         context: &mut Context<'_>,
         client: ClientId,
@@ -148,23 +149,25 @@ impl Roster {
             return;
         };
 
+        let rule_name = &edge.client;
+
         // Record the uplink under each alias of the edge, and last under its real name. The real
         // name can also be among the aliases, and must not end up marked as an alias.
         for name in edge.aliases.iter().chain([&edge.name]) {
             let contact = Contact {
                 name: name.clone(),
-                client: edge.client.clone(),
+                client: rule_name.clone(),
                 is_alias: *name != edge.name,
                 uplink: (edge.instance, client.0),
                 edge: connection.edge_id,
                 namesake: None,
                 lasts: if is_online {
-                    2 * connection.pings.silence()
+                    contact_lifetime(connection.pings)
                 } else {
                     Time::ZERO
                 },
             };
-            self.presence.note(contact, context.now);
+            self.presence.record_own_contact(contact, context.now);
         }
 
         // The edge's next node keeps its row from now on.
@@ -172,8 +175,7 @@ impl Roster {
             return;
         }
 
-        self.changed
-            .insert((edge.name.clone(), edge.client.clone()));
+        self.changed.insert(key_of(edge));
         let edge = KnownEdge {
             is_online,
             silence: context.now.saturating_sub(connection.heard_at),
@@ -186,8 +188,10 @@ impl Roster {
         self.presence.merge(contact, now);
     }
 
+    /// Adds an edge, or updates it unless a later contact is known. Removes the rows under its
+    /// aliases that have no uplink of their own.
     pub(super) fn merge(&mut self, context: &mut Context<'_>, edge: KnownEdge) {
-        let key = (edge.name.clone(), edge.client.clone());
+        let key = key_of(&edge);
         let until = context.now + EDGE_REMEMBERED_FOR.saturating_sub(edge.silence);
         // Accept the update if its last contact with the edge is not older than the known one. If
         // the same hub node now says that the edge is offline, tolerate a slightly older contact,
@@ -240,6 +244,8 @@ impl Roster {
         }
     }
 
+    /// Removes the offline edges with this name, under all client rules. Returns how many there
+    /// were.
     pub(super) fn forget(&mut self, context: &mut Context<'_>, name: &str) -> usize {
         let offline: Vec<_> = self
             .edges
@@ -266,20 +272,22 @@ impl Roster {
         }
     }
 
+    /// Reports edges that have gone online or offline, forgets the expired ones, and sends this
+    /// node's changes to the hub's other nodes.
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         let contacts = self.presence.handle_tick(context.base);
         if !contacts.is_empty() {
             context.broadcast(&Notice::Contacts(contacts));
         }
         self.report_changes(context);
-        if self.edges.values().any(|it| it.until <= context.now) {
+        if self.edges.values().any(|row| row.until <= context.now) {
             self.revision += 1;
         }
-        self.edges.retain(|_, it| context.now < it.until);
+        self.edges.retain(|_, row| context.now < row.until);
         let changed: Vec<_> = std::mem::take(&mut self.changed)
             .into_iter()
-            .filter_map(|it| self.edges.get(&it))
-            .map(|it| it.current(context.base))
+            .filter_map(|key| self.edges.get(&key))
+            .map(|row| row.current(context.base))
             .collect();
         if !changed.is_empty() {
             context.broadcast(&Notice::Edges(changed));
@@ -323,7 +331,7 @@ impl Row {
     fn is_heard(&self, base: &Base) -> bool {
         self.edge.is_online
             && base.mesh().is_live(Instance(self.edge.instance))
-            && self.silence(base) < 2 * Pings::default().silence()
+            && self.silence(base) < contact_lifetime(Pings::default())
     }
 
     fn current(&self, base: &Base) -> KnownEdge {
@@ -337,4 +345,14 @@ impl Row {
     fn report(&self, context: &mut Context<'_>, change: EdgeChange) {
         context.output(Output::Edge(change, Box::new(self.edge.clone())));
     }
+}
+
+fn key_of(edge: &KnownEdge) -> Key {
+    (edge.name.clone(), edge.client.clone())
+}
+
+/// How long an edge counts as online without further news: twice the silence after which its hub
+/// node closes the connection.
+fn contact_lifetime(pings: Pings) -> Time {
+    2 * pings.silence()
 }

@@ -64,6 +64,8 @@ enum Part {
 }
 
 impl Session {
+    /// Opens the hub's end of an uplink session, with its internal clients. Fails for a puller if
+    /// the queue's name is invalid or the edge may not work for it.
     pub(super) fn open(
         context: &mut Context<'_>,
         owner: Owner,

@@ -27,7 +27,7 @@ impl Hub {
                 continue;
             };
             let client = self.sessions.get(&id).and_then(Session::connection);
-            self.end(context, id);
+            self.end_session(context, id);
             let Some(connection) = client.and_then(|it| self.connections.get_mut(&it)) else {
                 continue;
             };
@@ -42,6 +42,8 @@ impl Hub {
         }
     }
 
+    /// Opens an uplink session on the connection `client`. A session for topics replaces the edge's
+    /// earlier ones, at all nodes of the hub.
     fn open(
         &mut self,
         context: &mut Context<'_>,
@@ -113,7 +115,7 @@ impl Hub {
                     .range((node, first)..=id)
                     .filter(|(_, session)| session.owner().rule == rule);
                 for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
-                    self.end(context, id);
+                    self.end_session(context, id);
                 }
             }
             (_, Some(session)) if session.owner().rule != rule => return Err(Broken),
@@ -136,7 +138,7 @@ impl Hub {
                 let result = session.handle(step, context.now);
                 context.common.grown += session.memory().saturating_sub(before);
                 if result.is_err() {
-                    self.end(context, id);
+                    self.end_session(context, id);
                 }
             }
             (_, None) => return Err(Broken),
@@ -146,7 +148,7 @@ impl Hub {
         Ok(())
     }
 
-    pub(super) fn end(&mut self, context: &mut Context<'_>, id: SessionId) {
+    pub(super) fn end_session(&mut self, context: &mut Context<'_>, id: SessionId) {
         if let Some(session) = self.sessions.remove(&id) {
             if let Some(connection) = session
                 .connection()

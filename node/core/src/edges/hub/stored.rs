@@ -42,6 +42,8 @@ impl Hub {
         }
     }
 
+    /// Passes the list of edges to the disk if it has changed. Does nothing while the disk is being
+    /// restored.
     pub(super) fn store_edges(&mut self, context: &mut Context<'_>) {
         let revision = Some(self.roster.revision() + self.custodies.revision());
         if context.base.disk.is_restoring() || self.stored == revision {

@@ -86,7 +86,7 @@ impl Subscribers {
     }
 
     /// The prefixes that programs subscribe to at all live members, with duplicates.
-    pub(super) fn all<'a>(&self, base: &'a Base, rules: &HubRules) -> Vec<&'a [u8]> {
+    pub(super) fn all_prefixes<'a>(&self, base: &'a Base, rules: &HubRules) -> Vec<&'a [u8]> {
         let may_list = |list: &Vec<Bytes>, prefix: &[u8]| {
             let position = list.binary_search_by(|it| rank(it).cmp(&rank(prefix)));
             matches!(position, Ok(_) | Err(MAX_SUBSCRIBERS..))

@@ -79,6 +79,8 @@ impl HubValues {
         self.subscriber.client()
     }
 
+    /// Handles the edge's subscriptions and writes, and sends it the answers and the hub's last
+    /// values.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -146,6 +148,8 @@ impl HubValues {
         self.send(context, stream, rules)
     }
 
+    /// Sends values and answers while the uplink session has room. Leaves out the values that the
+    /// edge already has.
     fn send(
         &mut self,
         context: &mut Context<'_>,
@@ -153,7 +157,7 @@ impl HubValues {
         rules: &HubRules,
     ) -> Result<(), Broken> {
         while stream.has_room()
-            && let Some(frame) = self.take(context, stream)?
+            && let Some(frame) = self.take_frame(context, stream)?
         {
             match &frame {
                 Frame::Messages(chunk) if chunk.is_empty() => {}
@@ -183,7 +187,7 @@ impl HubValues {
         Ok(())
     }
 
-    fn take(
+    fn take_frame(
         &mut self,
         context: &mut Context<'_>,
         stream: &mut Stream,
@@ -207,6 +211,8 @@ impl HubValues {
         self.writes.len() < MAX_WRITES && context.base.may_read(self.publisher)
     }
 
+    /// Publishes a write from the edge's outbox, or queues its refusal. Fails unless `message` is
+    /// exactly one message, and `id` is not already in flight.
     fn write(
         &mut self,
         context: &mut Context<'_>,

@@ -108,7 +108,7 @@ impl Topics {
 
     /// Resumes the edge's traffic after its move to another hub node, where it has subscribed to
     /// `interest`. With `has_gap`, the edge's subscribers are told that messages were lost.
-    pub(in crate::edges) fn follow(&mut self, interest: Interest, has_gap: bool) {
+    pub(in crate::edges) fn resume_after_move(&mut self, interest: Interest, has_gap: bool) {
         self.moving = Moving {
             is_replacing: true,
             ..Moving::default()
@@ -120,7 +120,7 @@ impl Topics {
     /// Sends the hub's subscriptions (`wanted`) to an edge that is moving to this hub node. Even an
     /// empty set is sent, because it replaces the subscriptions of the former hub node.
     pub(in crate::edges) fn ask(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
-        self.interest.ask(wanted, stream);
+        self.interest.request_subscriptions(wanted, stream);
     }
 }
 

@@ -119,7 +119,7 @@ impl OpenGet {
 
     /// Passes the last values in a page from a node to the client. Skips the `untrusted`
     /// partitions, whose values are outdated or which that node may no longer own.
-    fn take(
+    fn deliver_page(
         &mut self,
         context: &mut impl Requesters,
         from: Instance,
@@ -130,7 +130,10 @@ impl OpenGet {
         let now = context.now();
         let mesh = context.mesh();
         let collect = |message| found.push(message);
-        if self.reading.take(mesh, from, page, untrusted, now, collect) {
+        if self
+            .reading
+            .read_page(mesh, from, page, untrusted, now, collect)
+        {
             self.deadline = now + GET_TIMEOUT;
             self.unproductive.clear();
         } else if !self.unproductive.contains(&from) {
@@ -324,7 +327,7 @@ impl Gets {
         stale: &PartitionSet,
     ) {
         let was_busy = !self.turns.is_free(context, from);
-        self.turns.end(from, page, context.now());
+        self.turns.note_page(from, page, context.now());
         self.take_page(context, from, page, stale);
         if was_busy {
             self.give_turns(context, from);
@@ -348,10 +351,10 @@ impl Gets {
             return;
         }
 
-        let mut untrusted = self.owners.foreign(context.mesh(), from, page);
+        let mut untrusted = self.owners.not_owned_by_sender(context.mesh(), from, page);
         untrusted.extend(stale.iter());
         let before = open.page_bytes;
-        open.take(context, from, page, &untrusted);
+        open.deliver_page(context, from, page, &untrusted);
         self.collected_bytes += open.page_bytes - before;
 
         let is_full = open.is_full() && !open.reading.reader.is_waiting();

@@ -88,6 +88,7 @@ impl OpenReads {
         self.last + 1
     }
 
+    /// Adds a read under the next number, and enters it into all indexes.
     pub(super) fn insert(&mut self, open: Open) {
         self.last += 1;
         self.by_step.insert((open.step, self.last));
@@ -103,6 +104,7 @@ impl OpenReads {
         self.by_number.insert(self.last, open);
     }
 
+    /// Removes a read from all indexes, and returns it.
     pub(super) fn remove(&mut self, number: u64) -> Option<Open> {
         let open = self.by_number.remove(&number)?;
         self.by_step.remove(&(open.step, number));

@@ -37,7 +37,7 @@ impl Reading {
 
     /// Passes the messages of a page to `found`. Ignores the page's values in the `untrusted`
     /// partitions. Returns whether the get has read any new partition from the page.
-    pub(super) fn take(
+    pub(super) fn read_page(
         &mut self,
         mesh: &Mesh,
         from: Instance,
@@ -67,7 +67,12 @@ impl Owners {
     /// The partitions in a page that this node's ring does not assign to the page's sender. A
     /// sender that was alone until just now still acts as the owner of all partitions, without
     /// having their values.
-    pub(super) fn foreign(&mut self, mesh: &Mesh, from: Instance, page: &Page) -> PartitionSet {
+    pub(super) fn not_owned_by_sender(
+        &mut self,
+        mesh: &Mesh,
+        from: Instance,
+        page: &Page,
+    ) -> PartitionSet {
         if self.0.is_empty() {
             for partition in Partition::all() {
                 let owned = self.0.entry(mesh.live_owner_of(partition)).or_default();

@@ -63,6 +63,8 @@ impl Read {
         clippy::result_large_err,
         reason = "a parsed read is larger than its error"
     )]
+    /// Parses a client's read, whose frames after the command are an id, a topic and a cursor. A
+    /// refusal carries the id if that is valid.
     pub(crate) fn parse(message: &Parts<'_>, mut reply: Reply) -> Result<Self, Refusal> {
         let frame = |at, most| {
             let frame = message.get(at).filter(|it| it.len() <= most);
@@ -183,7 +185,7 @@ impl Reads {
             is_large: false,
             step: Step::Tick,
         };
-        self.ask(context, open);
+        self.request_from_owner(context, open);
     }
 
     fn refusal(
@@ -226,7 +228,7 @@ impl Reads {
     }
 
     /// Sends a read to the present owner of its topic, or lets it wait for room.
-    fn ask(&mut self, context: &mut impl Requesters, open: Open) {
+    fn request_from_owner(&mut self, context: &mut impl Requesters, open: Open) {
         let owner = context.mesh().live_owner_of(open.partition);
         let step = if !has_room(context, open.client) {
             Step::Room(open.client)
@@ -275,11 +277,11 @@ impl Reads {
         open.is_large = is_large;
         match found {
             Found::Page(page) if is_message(&page) => match step {
-                Step::Page(_) => self.share(context, open, &page),
+                Step::Page(_) => self.answer_all(context, open, &page),
                 _ => self.answer(context, &open, &page),
             },
             Found::Missing => open.read.fail(context, open.client, Code::Timeout, MISSING),
-            Found::Large => self.ask(context, open),
+            Found::Large => self.request_from_owner(context, open),
             Found::Elsewhere | Found::Page(_) => self.open.insert(Open {
                 step: Step::Tick,
                 ..open
@@ -292,7 +294,7 @@ impl Reads {
     }
 
     /// Answers a read, and the other reads that wait for the same page.
-    fn share(&mut self, context: &mut impl Requesters, first: Open, page: &Bytes) {
+    fn answer_all(&mut self, context: &mut impl Requesters, first: Open, page: &Bytes) {
         let mut all = vec![first];
         let step = Step::Shared(all[0].read.place());
         let waiting = Vec::from_iter(std::iter::from_fn(|| self.open.pop(step)));
@@ -311,7 +313,7 @@ impl Reads {
             }
         }
         for open in full.into_iter().chain(others) {
-            self.ask(context, open);
+            self.request_from_owner(context, open);
         }
     }
 
@@ -326,7 +328,7 @@ impl Reads {
             while self.may_fetch(context, owner)
                 && let Some(next) = self.open.pop(Step::Turn(owner))
             {
-                self.ask(context, next);
+                self.request_from_owner(context, next);
             }
         }
     }
@@ -353,7 +355,7 @@ impl Reads {
             && has_room(context, client)
             && let Some(open) = self.open.pop(Step::Room(client))
         {
-            self.ask(context, open);
+            self.request_from_owner(context, open);
         }
     }
 
@@ -367,10 +369,12 @@ impl Reads {
             Step::Turn(_) | Step::Shared(_) | Step::Room(_) | Step::Tick => true,
         };
         for open in self.open.remove_where(is_stuck) {
-            self.ask(context, open);
+            self.request_from_owner(context, open);
         }
     }
 
+    /// On each tick, fails the reads that have timed out, and retries those that wait for room or
+    /// have lost their owner.
     pub(crate) fn handle_timeout(&mut self, context: &mut impl Requesters) {
         let now = context.now();
         if self.next_tick.is_none_or(|at| at > now) {

@@ -47,7 +47,7 @@ impl Turns {
     }
 
     /// Notes that a page has arrived. A warning only comes before the answer.
-    pub(super) fn end(&mut self, node: Instance, page: &Page, now: Time) {
+    pub(super) fn note_page(&mut self, node: Instance, page: &Page, now: Time) {
         if page.is_warning() {
             return;
         }

@@ -26,7 +26,7 @@ const FIRST_DATE: Stamp = Stamp::new(1_000_000);
 /// Chooses the stamp of an edge's write at the hub. Returns the record without its message if the
 /// topic has a later value, or the write has expired or must be resent later. Returns `None` if the
 /// record has no idempotency key.
-pub(super) fn place(
+pub(super) fn choose_stamp(
     context: &Context,
     record: &Record,
     entered: Stamp,

@@ -21,7 +21,7 @@ use crate::wire::values::Record;
 /// Stamps a conditional write from the hub: a record whose *guard* names the values that it may
 /// replace. Returns the record without the guard, or without any messages if the topic has another
 /// value. Returns `None` if the record has no guard.
-pub(super) fn place(
+pub(super) fn choose_stamp(
     record: &Record,
     entered: Stamp,
     values: &mut Store,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::forgetting::has_keep;
-use super::originals::{is_restored, recognize, restamp, unite};
+use super::originals::{adopt_stored_ids, is_restored, restamp, unite};
 use super::readable::hole_after;
 use super::{Store, keep_of};
 use crate::copies::STAND_IN;
@@ -34,7 +34,7 @@ impl Store {
         }
         backdate(&mut saved, self.stamps.read(now));
         let own = self.readable(&saved.name, now).entries();
-        recognize(&mut saved.entries, own);
+        adopt_stored_ids(&mut saved.entries, own);
         if self.shows(&saved, now) {
             outcomes.present += 1;
             return false;
@@ -50,7 +50,7 @@ impl Store {
         if again && !self.shows(&saved, now) {
             is_changed |= self.add_again(saved.clone(), now);
             let own = self.readable(&saved.name, now).entries();
-            recognize(&mut saved.entries, own);
+            adopt_stored_ids(&mut saved.entries, own);
         }
 
         if self.shows(&saved, now) {
@@ -69,6 +69,8 @@ impl Store {
         has_ids(&own, saved, is_full) || has_bodies(&own, saved, is_full)
     }
 
+    /// Merges a backup's topic under the ids that its messages had, and marks where its history and
+    /// the stored one may not join. `saved` must have an entry.
     fn add_with_own_ids(&mut self, mut saved: TopicEntries, now: Time) -> bool {
         // A message that has come back under a later stamp would overtake its successors.
         let mut highest = None;

@@ -77,7 +77,7 @@ impl Store {
     /// to be written.
     pub(in crate::values) fn hurry_rows(&mut self, partition: PartitionId) {
         if let Some(changed) = &mut self.index.changed {
-            changed.hurry(partition);
+            changed.prioritize(partition);
         }
     }
 
@@ -213,7 +213,7 @@ impl Store {
             let seen = self
                 .copies
                 .get(&partition)
-                .map(|it| it.row(batch.clocks, batch.now));
+                .map(|it| it.seen_row(batch.clocks, batch.now));
             let all = batch.rows_of(partition);
             all.seen = seen;
             all.keeps_seen = false;

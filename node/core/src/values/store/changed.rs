@@ -149,7 +149,7 @@ impl Changed {
 
     /// Gives a partition's changes priority in the next disk batches, because an ack waits for them
     /// to be written.
-    pub(super) fn hurry(&mut self, partition: PartitionId) {
+    pub(super) fn prioritize(&mut self, partition: PartitionId) {
         if self
             .partitions
             .get(&partition)

@@ -203,6 +203,8 @@ impl Store {
         }
     }
 
+    /// Removes a topic's messages, but remembers their highest stamp. Schedules a notice if its
+    /// rule has `notify-expiry`.
     pub(super) fn forget_topic(&mut self, name: &[u8], now: Time) {
         let partition = PartitionId::of_topic(name);
         let copy = self
@@ -316,7 +318,7 @@ impl Store {
             let copy = self.copies.get_mut(&partition);
             let topics = &mut copy.expect("each topic is in its partition").topics;
             self.index
-                .change(partition, topics, &name, |it| it.cut(usize::MAX, 0));
+                .change(partition, topics, &name, |it| it.keep_newest(usize::MAX, 0));
         }
     }
 

@@ -252,7 +252,7 @@ impl Index {
     ) -> Stamp {
         self.change(partition, topics, name, |topic| {
             let stamp = topic.stamp();
-            topic.cut(0, 0);
+            topic.keep_newest(0, 0);
             topic.forgotten = Stamp::ZERO;
             stamp
         })

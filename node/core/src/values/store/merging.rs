@@ -3,7 +3,7 @@
 //!
 //! If a publisher has resent a message, the original and the resend become one entry, with the id
 //! and the stamp of the original. So a value that the resend has overwritten is current again.
-//! [`Topic::set`] then sorts the entries and drops the surplus.
+//! [`Topic::set_entries`] then sorts the entries and drops the surplus.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -233,7 +233,9 @@ impl Store {
                 let is_changed = merge_topic(topic, parts, resends, length, keep_for, now);
                 let first_attempt = |id: &Id| Some(resends.get(id)?.first.id);
                 topic.fingerprint = lineage.merged(&own, &other, topic, first_attempt);
-                let undone = shown.into_iter().filter_map(|it| restored(topic, it?));
+                let undone = shown
+                    .into_iter()
+                    .filter_map(|it| restored_notice(topic, it?));
                 self.restored.extend(undone);
                 is_changed || topic.fingerprint != own.fingerprint
             });
@@ -316,13 +318,16 @@ fn export(topic: &Topic, now: Time) -> impl Iterator<Item = TopicEntries> {
         entries: topic.all().map(Into::into).collect(),
         fingerprint: Appended(topic.fingerprint),
     };
-    parts(all, topic.hidden())
+    split_hidden(all, topic.hidden())
 }
 
 /// Splits a topic into the items under which a copy of its partition lists it. The first `hidden`
 /// entries are overwritten messages, and form an item of their own, if there are any. The last item
 /// has the other entries.
-pub(super) fn parts(mut topic: TopicEntries, hidden: usize) -> impl Iterator<Item = TopicEntries> {
+pub(super) fn split_hidden(
+    mut topic: TopicEntries,
+    hidden: usize,
+) -> impl Iterator<Item = TopicEntries> {
     let hidden = (hidden > 0).then(|| TopicEntries {
         name: topic.name.clone(),
         entries: topic
@@ -368,7 +373,7 @@ fn merge_topic(
         .hidden
         .max(topic.hidden())
         .max(hidden.min(MAX_HIDDEN));
-    topic.set(united, length);
+    topic.set_entries(united, length);
 
     let last = topic.entries().back().map(Entry::id);
     let touched = since(other.silent_ms, now);
@@ -409,7 +414,7 @@ fn shown_resends(own: &Topic, other: &TopicEntries, resends: &Resends) -> [Optio
 
 /// Checks whether a merge has replaced `resend`, the topic's former value, with a different message
 /// that has a lower stamp. If so, returns the notice of that for the subscribers' nodes.
-fn restored(topic: &Topic, resend: Shown) -> Option<Restored> {
+fn restored_notice(topic: &Topic, resend: Shown) -> Option<Restored> {
     let last = topic.entries().back()?;
     (last.stamp < resend.stamp && !resend.ids.contains(&last.id())).then(|| Restored {
         name: topic.name.to_vec(),

@@ -14,7 +14,10 @@ use crate::wire::{MessageSeq, Stamp};
 const UNIQUE_BITS: u32 = 23;
 
 /// Replaces each saved message that is stored under another id by the stored one.
-pub(super) fn recognize<'a>(saved: &mut [StoredEntry], stored: impl Iterator<Item = &'a Entry>) {
+pub(super) fn adopt_stored_ids<'a>(
+    saved: &mut [StoredEntry],
+    stored: impl Iterator<Item = &'a Entry>,
+) {
     let saved_ids: BTreeSet<_> = saved.iter().map(id_of).collect();
     let mut stored_ids = BTreeSet::new();
     let mut others: BTreeMap<(u64, &[u8]), VecDeque<&Entry>> = BTreeMap::new();

@@ -24,6 +24,8 @@ pub(super) fn hole_after(stamp: Stamp) -> Stamp {
 }
 
 impl<'a> Readable<'a> {
+    /// The messages of `topic` that readers may see: at most the newest `keep`, and none if it has
+    /// expired.
     pub(super) fn of(
         topic: Option<&'a Topic>,
         keep: usize,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::merging::parts;
+use super::merging::split_hidden;
 use super::{PartitionCopy, Precedence, Store, clock};
 use crate::disk::{
     Clocks, EntryRow, FinishedRow, KeyRow, PartitionRows, Rank, SeenRow, TopicRows, millis,
@@ -135,7 +135,7 @@ fn before(stored: u64, at: Time, now: Time) -> u64 {
 }
 
 impl PartitionCopy {
-    pub(super) fn row(&self, clocks: Clocks, now: Time) -> SeenRow {
+    pub(super) fn seen_row(&self, clocks: Clocks, now: Time) -> SeenRow {
         let ids = self.highest(now).into_iter().map(|highest| FinishedRow {
             origin: highest.origin.0,
             used_at: clocks.running.saturating_sub(highest.age_ms),
@@ -240,7 +240,7 @@ pub(in crate::values) fn topic_entries(
 fn contents(rows: PartitionRows, clocks: Clocks) -> Contents {
     let topics = rows.topics.into_iter().flat_map(|(name, rows)| {
         let hidden = rows.hidden();
-        parts(topic_entries(&name, rows, clocks), hidden)
+        split_hidden(topic_entries(&name, rows, clocks), hidden)
     });
     let seen = rows.seen.unwrap_or_default();
     let highest = seen.ids.iter().filter_map(|row| {

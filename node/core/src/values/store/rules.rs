@@ -34,6 +34,7 @@ impl Store {
         self.accept_size();
     }
 
+    /// Installs new rules, and schedules the work for topics whose `keep` was removed or lowered.
     fn replace_rules(&mut self, new: Orders, now: Time) {
         let mut before = std::mem::replace(&mut self.rules, new);
         let both = before.rules().iter().chain(self.rules.rules());
@@ -147,7 +148,7 @@ impl Store {
                 if topic.messages() > 0 {
                     let older = topic.entries().iter().rev().skip(keep);
                     topic.forgotten = older.fold(topic.forgotten, |most, it| most.max(it.stamp));
-                    topic.cut(keep, 0);
+                    topic.keep_newest(keep, 0);
                 }
             });
         }

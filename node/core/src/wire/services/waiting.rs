@@ -80,7 +80,7 @@ pub enum Waiting {
 
 impl Waiting {
     /// The list of request ids in this message. Empty for variants that have no such list.
-    pub(super) fn listed(&self) -> &[RequestId] {
+    pub(super) fn request_ids(&self) -> &[RequestId] {
         match self {
             Self::Unanswered(requests)
             | Self::Abandoned(requests)
