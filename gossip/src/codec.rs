@@ -55,7 +55,7 @@ pub fn encode(packet: &Packet) -> Vec<u8> {
 
 /// Decodes a packet and checks its fields.
 pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
-    let (version, mut rest) = versioned(bytes)?;
+    let (version, mut rest) = split_version(bytes)?;
     let header: Header = take(&mut rest)?;
     let body: Body = take(&mut rest)?;
     check_header(&header)?;
@@ -93,7 +93,7 @@ pub(crate) fn encode_member(member: &Member) -> Vec<u8> {
 }
 
 pub(crate) fn decode_member(bytes: &[u8]) -> Result<Member, DecodeError> {
-    let (version, mut rest) = versioned(bytes)?;
+    let (version, mut rest) = split_version(bytes)?;
     if version != PROTOCOL_VERSION {
         return Err(DecodeError::Version(version));
     }
@@ -105,7 +105,8 @@ pub(crate) fn decode_member(bytes: &[u8]) -> Result<Member, DecodeError> {
     Ok(member)
 }
 
-fn versioned(bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
+/// Splits a packet into its protocol version and the rest. Fails if it is empty or too long.
+fn split_version(bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
     if bytes.len() > MAX_PACKET_IN {
         return Err(DecodeError::TooLong(bytes.len()));
     }
@@ -146,6 +147,7 @@ fn check_header(header: &Header) -> Result<(), DecodeError> {
     }
 }
 
+/// Checks the lengths and ranges of a decoded body's fields. The error names the invalid part.
 fn check_body(body: &Body) -> Result<(), DecodeError> {
     let is_short = |text: &String| text.len() <= MAX_NAME;
     let (field, is_valid) = match body {

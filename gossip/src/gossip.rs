@@ -198,13 +198,13 @@ impl Gossip {
 
     /// A packet has arrived.
     pub fn handle_packet(&mut self, bytes: &[u8], now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         self.receive_bytes(bytes);
     }
 
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         let context = &mut self.context;
         if let Some(leave) = &mut self.leave {
             leave.due(context);
@@ -234,7 +234,7 @@ impl Gossip {
 
     /// A connection to this address was refused, so no process listens there.
     pub fn handle_refused(&mut self, address: &str, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         self.join.address_refused(&mut self.context, address);
         self.indirect.address_refused(&mut self.context, address);
         self.probes.address_refused(&mut self.context, address);
@@ -242,13 +242,13 @@ impl Gossip {
 
     /// A connection to this address broke. Unlike after a refusal, the process may still be alive.
     pub fn handle_reset(&mut self, address: &str, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         self.probes.address_reset(&mut self.context, address);
     }
 
     /// A member's record has arrived over another connection than gossip's.
     pub fn handle_record(&mut self, member: Member, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         if member.check().is_ok() {
             self.learn(member);
         } else {
@@ -259,7 +259,7 @@ impl Gossip {
     /// Reports how long ago each open link last received data, by the nonce of its peer. Such a
     /// peer is alive, even if its answers to probes are lost.
     pub fn handle_link_activity(&mut self, mut ago: BTreeMap<u64, Duration>, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         ago.retain(|nonce, _| !self.broken.is_ignored(*nonce, self.context.now));
         self.context.links.update(ago, self.context.now);
         self.deafness.review(&mut self.context);
@@ -268,41 +268,41 @@ impl Gossip {
 
     /// The addresses of a seed, in answer to [`Output::Resolve`]; empty if the name is unknown.
     pub fn handle_resolved(&mut self, seed: &str, addresses: &[SocketAddr], now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         self.join.seed_resolved(&mut self.context, seed, addresses);
     }
 
     /// Replaces the seeds. New ones are asked at once, and the members stay.
     pub fn set_seeds(&mut self, seeds: Vec<String>, now: Duration) -> Result<(), InvalidMember> {
-        self.enter(now);
+        self.advance_clock(now);
         self.join.set_seeds(&self.context, seeds)
     }
 
     /// This node can own partitions from now on.
     pub fn set_ready(&mut self, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         if !self.me().ready && !self.me().leaving {
-            self.context.amend(|me| me.ready = true);
+            self.context.amend_own_record(|me| me.ready = true);
         }
     }
 
     /// Announces whether this node owns partitions, and if not, why.
     pub fn set_role(&mut self, role: Role, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         let mut changed = self.me().clone();
         changed.set_role(role);
         if changed != *self.me() {
-            self.context.amend(|me| me.set_role(role));
+            self.context.amend_own_record(|me| me.set_role(role));
         }
     }
 
     /// This node wants to hand its partitions over.
     pub fn set_leaving(&mut self, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         if !self.me().leaving {
             // Without `ready`, a standby member would seem to have handed its messages over.
             let is_ready = self.me().ready || self.me().standby().is_some();
-            self.context.amend(|me| {
+            self.context.amend_own_record(|me| {
                 me.leaving = true;
                 me.ready = is_ready;
             });
@@ -312,15 +312,15 @@ impl Gossip {
     /// This node is leaving and has handed all its messages over. Other leaving nodes, which wait
     /// for these messages, may now stop.
     pub fn set_handed_off(&mut self, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         if self.me().leaving && !self.me().has_handed_off() {
-            self.context.amend(|me| me.ready = false);
+            self.context.amend_own_record(|me| me.ready = false);
         }
     }
 
     /// This node leaves the cluster; [`Output::Departed`] follows.
     pub fn leave(&mut self, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         if self.leave.is_none() {
             let ticket = self.join.ticket(&self.context);
             self.leave = Some(Leave::start(&mut self.context, ticket, self.conflict.lost));
@@ -399,7 +399,9 @@ impl Gossip {
         }
     }
 
-    fn enter(&mut self, now: Duration) {
+    /// Advances the clock before an input is handled. A late call degrades this node's health, and
+    /// a very late one is reported as a stall.
+    fn advance_clock(&mut self, now: Duration) {
         let due = self.deadline();
         self.cached_deadline.set(None);
         let context = &mut self.context;
@@ -423,6 +425,8 @@ impl Gossip {
         deadline
     }
 
+    /// Computes the next deadline without the cache. A leaving node waits only for its leave, and a
+    /// node that has lost its name waits for nothing.
     fn earliest_deadline(&self) -> Duration {
         if let Some(leave) = &self.leave {
             return leave.deadline();

@@ -198,7 +198,7 @@ impl Table {
             return self.insert(record, now, config);
         };
 
-        let mut before = entry.before();
+        let mut before = entry.to_previous();
         let old_hash = if entry.is_in_digest { entry.hash } else { 0 };
         entry.member.age = entry.age(now);
         entry.age_set_at = now;
@@ -395,7 +395,7 @@ impl Entry {
         }
     }
 
-    fn before(&self) -> Previous {
+    fn to_previous(&self) -> Previous {
         Previous {
             nonce: self.member.nonce,
             incarnation: self.member.incarnation,

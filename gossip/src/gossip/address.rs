@@ -63,7 +63,7 @@ impl Gossip {
         route: &dyn Fn(Option<SocketAddr>) -> Option<IpAddr>,
         now: Duration,
     ) -> bool {
-        self.enter(now);
+        self.advance_clock(now);
         let context = &mut self.context;
         let trials = &mut self.trials;
         let is_reached = trials
@@ -76,7 +76,7 @@ impl Gossip {
 
         let current = ip_of(&context.me().gossip);
         let other_ip = |to| route(to).filter(|ip| Some(*ip) != current && !ip.is_loopback());
-        let peers = trials.peers(context, self.join.addresses());
+        let peers = trials.choose_peers(context, self.join.addresses());
         let routes = peers
             .iter()
             .filter_map(|&peer| Some((peer, other_ip(Some(peer))?)));
@@ -148,7 +148,7 @@ impl AddressTrials {
     }
 
     /// Some peers of each kind, seeds first.
-    fn peers(&self, context: &mut Context, seeds: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    fn choose_peers(&self, context: &mut Context, seeds: Vec<SocketAddr>) -> Vec<SocketAddr> {
         let members = context
             .table
             .entries()
@@ -205,7 +205,7 @@ impl AddressTrials {
 }
 
 fn move_to(context: &mut Context, ip: IpAddr, peers: &[SocketAddr]) {
-    context.amend(|me| {
+    context.amend_own_record(|me| {
         for address in [&mut me.client, &mut me.gossip, &mut me.link] {
             *address = with_ip(ip, address);
         }

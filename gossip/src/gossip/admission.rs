@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::context::{Context, parts};
+use super::context::{Context, split_records};
 use crate::output::Output;
 use crate::packet::{Body, Header, PROTOCOL_VERSION, Refusal, Verdict};
 use crate::timers::REFUSAL_REPORT_INTERVAL;
@@ -74,7 +74,7 @@ pub(super) fn accept(context: &mut Context, to: &str, via: &str) {
     context.stats.joins += 1;
     let entries = context.table.entries();
     let listed = entries.filter(|entry| context.announced || entry.member.id != context.id);
-    let mut loads = parts(listed.map(|entry| entry.aged(context.now)).collect());
+    let mut loads = split_records(listed.map(|entry| entry.aged(context.now)).collect());
     if loads.is_empty() {
         loads.push(Vec::new());
     }

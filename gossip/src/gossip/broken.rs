@@ -87,7 +87,7 @@ impl Gossip {
             return;
         }
 
-        self.enter(now);
+        self.advance_clock(now);
         let mut before = core::mem::take(&mut self.broken.0);
         let mut pinged = Vec::new();
         for member in self.context.table.entries().map(|it| &it.member) {

@@ -12,7 +12,7 @@ use core::time::Duration;
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
-pub(super) use self::send::{FULL_LOAD, parts};
+pub(super) use self::send::{FULL_LOAD, split_records};
 use super::Me;
 use super::links::Links;
 use super::view::View;
@@ -69,6 +69,8 @@ pub(super) struct Context {
 }
 
 impl Context {
+    /// Creates a context whose member table has only this node. Fails if `me` is not a valid
+    /// member.
     pub(super) fn new(
         config: Config,
         me: Me,

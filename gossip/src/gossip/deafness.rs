@@ -26,7 +26,7 @@ impl Deafness {
         if header.from != context.id && header.cluster == context.cluster_hash {
             self.since = None;
             if context.me().is_deaf() {
-                context.amend(|me| _ = me.fields.remove(&FIELD));
+                context.amend_own_record(|me| _ = me.fields.remove(&FIELD));
             }
         }
     }
@@ -40,7 +40,7 @@ impl Deafness {
 
         let since = *self.since.get_or_insert(now);
         if now >= since + DEAF_AFTER && !context.me().is_deaf() {
-            context.amend(|me| _ = me.fields.insert(FIELD, Vec::new()));
+            context.amend_own_record(|me| _ = me.fields.insert(FIELD, Vec::new()));
         }
     }
 }

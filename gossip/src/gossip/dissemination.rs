@@ -56,7 +56,7 @@ impl Dissemination {
             if context.rumors.is_empty() {
                 break;
             }
-            context.send_member_load(id, Body::Gossip, ROUND_LOAD);
+            context.send_with_piggyback(id, Body::Gossip, ROUND_LOAD);
         }
     }
 }

@@ -23,10 +23,10 @@ impl Member {
 impl Gossip {
     /// Announces the edition of this node's settings.
     pub fn set_edition(&mut self, edition: u8, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         if edition != self.me().edition() {
             self.context
-                .amend(|me| _ = me.fields.insert(FIELD, vec![edition]));
+                .amend_own_record(|me| _ = me.fields.insert(FIELD, vec![edition]));
         }
     }
 }

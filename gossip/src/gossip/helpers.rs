@@ -14,6 +14,7 @@ pub(super) struct Helpers {
     seq: u32,
     target: NodeId,
     nonce: u64,
+    /// The helpers that were asked, each with its result, or `None` if it has not answered yet.
     results: BTreeMap<NodeId, Option<Outcome>>,
     first: Vec<NodeId>,
     has_searched: bool,
@@ -41,9 +42,9 @@ impl Helpers {
         let count = context.config.helpers;
         first.truncate(count);
         let except = [&first[..], &[self.target]].concat();
-        first.extend(context.pick(count - first.len(), &except));
+        first.extend(context.pick_members(count - first.len(), &except));
         for &helper in &first {
-            self.ask(context, helper, context.config.piggyback_bytes);
+            self.send_ping_req(context, helper, context.config.piggyback_bytes);
         }
         self.first = first;
     }
@@ -51,7 +52,7 @@ impl Helpers {
     /// Asks a helper that has just got through to another member, if this probe needs one, too.
     pub(super) fn ask_also(&mut self, context: &mut Context, helper: NodeId) {
         if !self.results.is_empty() && helper != self.target {
-            self.ask(context, helper, 0);
+            self.send_ping_req(context, helper, 0);
         }
     }
 
@@ -71,12 +72,12 @@ impl Helpers {
         };
         self.has_searched = chosen.is_some();
         for helper in chosen.into_iter().flatten() {
-            self.ask(context, helper, 0);
+            self.send_ping_req(context, helper, 0);
         }
     }
 
     /// Notes a result. Returns `false` if the helper was not asked.
-    pub(super) fn answered(&mut self, helper: NodeId, outcome: Outcome) -> bool {
+    pub(super) fn note_result(&mut self, helper: NodeId, outcome: Outcome) -> bool {
         let Some(result) = self.results.get_mut(&helper) else {
             return false;
         };
@@ -106,8 +107,11 @@ impl Helpers {
         self.results.keys().any(|&id| self.was_refused(id))
     }
 
-    /// Whether the target refuses this node and a helper, or this node alone if there is no helper
-    /// to ask. If a helper got through before, only its result counts.
+    /// Whether the target refuses this node's connections, and a helper confirms that.
+    ///
+    /// If a helper got through to the target before, that helper must confirm it. Otherwise, any
+    /// helper may. No confirmation is needed if no helper was asked, or if all that were asked
+    /// refuse this node's connections, too.
     pub(super) fn confirm_refusal(&self, context: &Context) -> bool {
         let refuses = |&id: &NodeId| context.table.refuses(id);
         if !refuses(&self.target) {
@@ -131,7 +135,9 @@ impl Helpers {
         matches!(result, Some(Some(Outcome::Refused | Outcome::WrongTarget)))
     }
 
-    fn ask(&mut self, context: &mut Context, helper: NodeId, load: usize) {
+    /// Asks `helper` to ping the target, unless it was asked before. `piggyback_bytes` is the
+    /// budget for updates in the same packet.
+    fn send_ping_req(&mut self, context: &mut Context, helper: NodeId, piggyback_bytes: usize) {
         if self.results.contains_key(&helper) {
             return;
         }
@@ -145,6 +151,6 @@ impl Helpers {
             address: entry.member.gossip.clone(),
         };
         self.results.insert(helper, None);
-        context.send_member_load(helper, body, load);
+        context.send_with_piggyback(helper, body, piggyback_bytes);
     }
 }

@@ -90,7 +90,7 @@ impl IndirectProbes {
 
     /// Some links have received data. Their peers count as answered.
     pub(super) fn links_heard(&mut self, context: &mut Context) {
-        self.end(context, Outcome::Ack, |context, probe| {
+        self.end_probes(context, Outcome::Ack, |context, probe| {
             let target = Process {
                 id: probe.target,
                 nonce: probe.nonce,
@@ -101,13 +101,13 @@ impl IndirectProbes {
 
     /// An address refuses connections. This ends the probes of targets there.
     pub(super) fn address_refused(&mut self, context: &mut Context, address: &str) {
-        self.end(context, Outcome::Refused, |_, probe| {
+        self.end_probes(context, Outcome::Refused, |_, probe| {
             probe.address == address
         });
     }
 
     /// A ping for another member was answered. `from` is `None` for a stranger.
-    pub(super) fn answered(
+    pub(super) fn handle_answer(
         &mut self,
         context: &mut Context,
         from: Option<NodeId>,
@@ -130,7 +130,8 @@ impl IndirectProbes {
         }
     }
 
-    fn end(
+    /// Removes the probes that `should_end` selects, and reports `outcome` to their requesters.
+    fn end_probes(
         &mut self,
         context: &mut Context,
         outcome: Outcome,

@@ -35,7 +35,7 @@ impl Invitations {
     }
 
     /// A record has changed. The first ping is at a random time, so that the members take turns.
-    pub(super) fn plan(&mut self, context: &mut Context, id: NodeId) {
+    pub(super) fn schedule(&mut self, context: &mut Context, id: NodeId) {
         if invitation(context, id).is_some() {
             let first = interval(context, id).mul_f64(context.rng.random::<f64>());
             let at = context.now + context.config.reconnect_pace + first;

@@ -70,6 +70,8 @@ pub(super) struct Join {
 }
 
 impl Join {
+    /// Starts in the phase that asks the seeds. Without seeds, that phase times out at once. Fails
+    /// if the seeds are invalid.
     pub(super) fn new(context: &Context, seeds: Vec<String>) -> Result<Self, InvalidMember> {
         let config = &context.config;
         let now = context.now;
@@ -140,6 +142,8 @@ impl Join {
         }
     }
 
+    /// The time of the next try of a seed or the next step of the current phase, whichever is
+    /// first.
     pub(super) fn deadline(&self, context: &Context) -> Duration {
         let phase = match self.phase {
             Phase::Meeting { .. } if context.table.has_others() => context.now,
@@ -156,6 +160,7 @@ impl Join {
         next.unwrap_or(Duration::MAX).min(phase)
     }
 
+    /// Tries the seeds that are due, and moves to the next phase if the current one is over.
     pub(super) fn due(&mut self, context: &mut Context) {
         let joined = matches!(self.phase, Phase::Joined);
         for seed in &mut self.seeds {
@@ -170,7 +175,7 @@ impl Join {
                 let next = now + OLDER_PROCESS_RETRY;
                 self.phase = Phase::Checking { until, next };
                 if let Some(older) = &self.older {
-                    name_conflict::ask(context, &older.gossip);
+                    name_conflict::ask_which_is_younger(context, &older.gossip);
                 }
             }
             Phase::Meeting { until } if now >= until || context.table.has_others() => {
@@ -206,7 +211,7 @@ impl Join {
             let is_known = !context.table.at_address(&address).is_empty();
             let is_new_node = !is_known && address != context.me().gossip;
             if !has_host || is_new_node {
-                ask(context, &address, seed);
+                send_join(context, &address, seed);
             }
         }
 
@@ -303,7 +308,7 @@ impl Join {
 
     /// Another node has contacted this one. Until a seed has answered, it is asked like a seed,
     /// because the seeds may be down.
-    pub(super) fn contacted(&mut self, context: &Context, address: &str) {
+    pub(super) fn handle_contact(&mut self, context: &Context, address: &str) {
         if matches!(self.phase, Phase::Asking { .. })
             && self.seeds.len() < context.config.max_seeds
             && self.seed(address).is_none()
@@ -315,7 +320,7 @@ impl Join {
     }
 
     /// A seed has accepted this node and sent a part of its member table, which is already merged.
-    pub(super) fn accepted(
+    pub(super) fn handle_acceptance(
         &mut self,
         context: &mut Context,
         header: &Header,
@@ -344,7 +349,7 @@ impl Join {
         }
     }
 
-    pub(super) fn refused(
+    pub(super) fn handle_refusal(
         &mut self,
         context: &mut Context,
         header: &Header,
@@ -391,7 +396,7 @@ impl Join {
         context.announced = true;
         context.lacks_seed = !self.silent_seeds().is_empty();
         let epoch = self.older.take().map_or(0, |older| older.epoch + 1);
-        context.amend(|me| me.epoch = me.epoch.max(epoch));
+        context.amend_own_record(|me| me.epoch = me.epoch.max(epoch));
         let mut until = context.now;
         for (_, address) in self.seeds.iter().filter_map(|seed| seed.host.as_ref()) {
             context.emit_me(address, Body::Gossip);
@@ -448,6 +453,8 @@ impl Seed {
             || (is_alias && self.has_host(context))
     }
 
+    /// If the next try is due, sends this seed a join request, or has the driver resolve its name.
+    /// Skips a seed whose host is already known, unless a recheck is due.
     fn due(&mut self, context: &mut Context, joined: bool) {
         if self.is_me || context.now < self.next_try {
             return;
@@ -471,7 +478,7 @@ impl Seed {
         self.needs_recheck = false;
         self.next_lookup = context.now + LOOKUP_INTERVAL;
         if self.is_direct {
-            ask(context, &self.address, &self.address);
+            send_join(context, &self.address, &self.address);
         } else {
             let seed = self.address.clone();
             context.output(Output::Resolve { seed });
@@ -480,7 +487,7 @@ impl Seed {
 }
 
 /// Asks a seed to let this node in.
-fn ask(context: &mut Context, to: &str, via: &str) {
+fn send_join(context: &mut Context, to: &str, via: &str) {
     let body = Body::Join {
         via: via.into(),
         name: context.me().name.clone(),

@@ -31,9 +31,9 @@ impl Gossip {
         }
 
         if change.died {
-            self.reconnects.plan(context, id);
+            self.reconnects.schedule(context, id);
         }
-        self.invitations.plan(context, id);
+        self.invitations.schedule(context, id);
         if change.is_new_process {
             context.send_old_deaths(&record.gossip);
         }
@@ -68,6 +68,6 @@ fn inherit_returns(context: &mut Context, older: &Member) {
         older.role().returns.saturating_add(1)
     };
     if role != context.me().role() {
-        context.amend(|me| me.set_role(role));
+        context.amend_own_record(|me| me.set_role(role));
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct Leave {
 impl Leave {
     /// A `silent` node notifies no member.
     pub(super) fn start(context: &mut Context, ticket: Option<NodeId>, silent: bool) -> Self {
-        context.amend(|me| {
+        context.amend_own_record(|me| {
             me.state = State::Left;
             add_ticket(me, ticket);
         });
@@ -39,7 +39,7 @@ impl Leave {
             next: context.now,
         };
         if context.announced && !silent {
-            leave.waiting.extend(context.pick(WITNESSES, &[]));
+            leave.waiting.extend(context.pick_members(WITNESSES, &[]));
         }
         leave.due(context);
         leave
@@ -49,6 +49,8 @@ impl Leave {
         self.next
     }
 
+    /// Resends the leave to the members that have not confirmed it. Departs once all have
+    /// confirmed, or the tries are used up.
     pub(super) fn due(&mut self, context: &mut Context) {
         if context.now < self.next {
             return;

@@ -41,7 +41,7 @@ impl Member {
 impl Gossip {
     /// Tells all members, also later ones, that the mesh lacks no data of this dead process.
     pub fn mark_replaced(&mut self, nonce: u64, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         let table = &self.context.table;
         let found = table
             .dead()
@@ -55,7 +55,7 @@ impl Gossip {
 
     /// Removes a member from the lists of all nodes, unless it is alive. It can still return.
     pub fn forget(&mut self, name: &str, now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         let id = NodeId::new(&self.context.cluster, name);
         self.recall.forget(id);
         if let Some(mut record) = self.member(id).cloned() {

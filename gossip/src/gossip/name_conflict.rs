@@ -78,7 +78,7 @@ impl NameConflict {
     pub(super) fn answer(&mut self, context: &mut Context, header: &Header) {
         if context.now >= self.next_answer {
             self.next_answer = context.now + CONFLICT_ANSWER_INTERVAL;
-            ask(context, &header.address);
+            ask_which_is_younger(context, &header.address);
         }
     }
 
@@ -89,11 +89,11 @@ impl NameConflict {
             return;
         }
         self.next_contest = context.now + CONTEST_INTERVAL;
-        context.amend(|me| me.epoch = other.epoch + 1);
+        context.amend_own_record(|me| me.epoch = other.epoch + 1);
         if other.is_live() {
             let address = other.gossip.clone();
             context.event(Event::NameContested { address });
-            ask(context, &other.gossip);
+            ask_which_is_younger(context, &other.gossip);
         }
     }
 
@@ -149,7 +149,7 @@ pub(super) fn rival_in<'a>(context: &Context, records: &'a [Member]) -> Option<&
 }
 
 /// Asks another process with this node's name which of the two is younger.
-pub(super) fn ask(context: &mut Context, to: &str) {
+pub(super) fn ask_which_is_younger(context: &mut Context, to: &str) {
     let body = Body::Twin {
         uptime_ms: uptime(context),
         established: is_established(context),

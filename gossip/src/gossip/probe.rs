@@ -119,6 +119,7 @@ impl Probes {
             .min(self.next_tick)
     }
 
+    /// Starts the routine probe of each tick, and advances the probes whose timeouts have passed.
     pub(super) fn due(&mut self, context: &mut Context) {
         let now = context.now;
         if now >= self.next_tick {
@@ -149,7 +150,7 @@ impl Probes {
     }
 
     /// A member has answered a ping. Returns whether it was one of this node's own probes.
-    pub(super) fn acked(&mut self, context: &mut Context, from: NodeId, seq: u32) -> bool {
+    pub(super) fn handle_ack(&mut self, context: &mut Context, from: NodeId, seq: u32) -> bool {
         let waiting = self.waiting.get(&seq);
         let Some(probe) = waiting.filter(|probe| probe.target == from) else {
             let Some(sent) = self.take_unanswered(from, seq) else {
@@ -193,7 +194,7 @@ impl Probes {
             }
             return;
         };
-        if !probe.helpers.answered(helper, outcome) {
+        if !probe.helpers.note_result(helper, outcome) {
             return;
         }
 
@@ -327,6 +328,8 @@ impl Probes {
         }
     }
 
+    /// Ends a probe that has timed out, and suspects its target, unless the links show that the
+    /// target is alive.
     fn fail(&mut self, context: &mut Context, seq: u32) {
         let Some(mut probe) = self.waiting.remove(&seq) else {
             return;

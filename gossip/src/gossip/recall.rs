@@ -64,6 +64,8 @@ impl Recall {
         }
     }
 
+    /// Pings the remembered members that are not in the member table yet. Gives up on them
+    /// `tombstone_keep` after this node's start.
     pub(super) fn due(&mut self, context: &mut Context) {
         if context.now < self.deadline() {
             return;
@@ -111,7 +113,7 @@ impl Recall {
 
     /// Live members come first, and among them those after this node on the ring of ids. So the
     /// nodes of a large mesh remember different ones.
-    fn members(&self, context: &Context) -> Vec<(NodeId, Remembered)> {
+    fn members_to_remember(&self, context: &Context) -> Vec<(NodeId, Remembered)> {
         let mut known: Vec<_> = context
             .table
             .entries()
@@ -149,7 +151,7 @@ impl Gossip {
         let stored = Stored {
             node: self.identity(),
             processes: processes.copied().collect(),
-            members: recall.members(context),
+            members: recall.members_to_remember(context),
         };
         let mut bytes = Vec::new();
         append(&mut bytes, &stored);
@@ -159,7 +161,7 @@ impl Gossip {
     /// Takes the result of [`Gossip::to_stored`] from an earlier process, before any other input.
     /// It is ignored if it is damaged, or if the address or the seeds have changed.
     pub fn restore(&mut self, mut bytes: &[u8], now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         let stored = take::<Stored>(&mut bytes).ok();
         let Some(mut stored) = stored.filter(|it| it.node == self.identity()) else {
             return;

@@ -18,6 +18,7 @@ use crate::path::Path;
 use crate::timers::REPORTED_LAG;
 
 impl Gossip {
+    /// Decodes, counts and handles a packet. One that cannot be decoded is only counted.
     pub(super) fn receive_bytes(&mut self, bytes: &[u8]) {
         let stats = &mut self.context.stats;
         stats.received_bytes += bytes.len() as u64;
@@ -39,6 +40,8 @@ impl Gossip {
         }
     }
 
+    /// Handles join requests and refusals, which may come from any cluster. Passes on other packets
+    /// only if they have this node's cluster and protocol version.
     fn receive(&mut self, packet: Packet) {
         let header = &packet.header;
         let context = &mut self.context;
@@ -60,14 +63,14 @@ impl Gossip {
                 } else if self.leave.is_none() {
                     admission::accept(context, &header.address, &via);
                     self.strangers.introduce(context, header.nonce);
-                    self.join.contacted(context, &header.address);
+                    self.join.handle_contact(context, &header.address);
                     self.trials.note_joiner(&header.address);
                 }
             }
             Body::JoinAck {
                 via,
                 verdict: Verdict::Refuse(reason),
-            } => self.join.refused(context, header, &via, reason),
+            } => self.join.handle_refusal(context, header, &via, reason),
             _ if packet.version != PROTOCOL_VERSION || header.cluster != context.cluster_hash => {
                 context.stats.foreign += 1;
             }
@@ -101,7 +104,7 @@ impl Gossip {
         {
             if let Some(rival) = name_conflict::rival_in(context, &packet.records) {
                 // A node that has started alone would replace it at once.
-                return name_conflict::ask(context, &rival.gossip);
+                return name_conflict::ask_which_is_younger(context, &rival.gossip);
             }
             self.strangers.introduce(context, header.nonce);
         }
@@ -122,7 +125,7 @@ impl Gossip {
                 }
                 context.emit(&header.address, Body::WrongTarget { seq }, Vec::new());
             }
-            Body::Ack { .. } => self.answer(header, packet.body, &BTreeMap::new()),
+            Body::Ack { .. } => self.handle_body(header, packet.body, &BTreeMap::new()),
             // Even if it has the member's name, it does not replace the member's record.
             Body::WrongTarget { seq } => self.wrong_target(None, seq),
             _ => {}
@@ -134,7 +137,7 @@ impl Gossip {
         context.stats.wrong_targets += 1;
         if !self.probes.wrong_target(context, from, seq) {
             self.indirect
-                .answered(context, from, seq, Outcome::WrongTarget);
+                .handle_answer(context, from, seq, Outcome::WrongTarget);
         }
     }
 
@@ -158,9 +161,9 @@ impl Gossip {
 
         // Before it has announced itself, a node only handles answers to its joins.
         if self.context.announced || matches!(body, Body::JoinAck { .. }) {
-            self.answer(header, body, &remote_claims);
+            self.handle_body(header, body, &remote_claims);
         } else {
-            self.join.contacted(&self.context, &header.address);
+            self.join.handle_contact(&self.context, &header.address);
         }
     }
 
@@ -179,7 +182,7 @@ impl Gossip {
             let needs_refutation = matches!(entry.member.state, State::Suspect | State::Dead)
                 && header.incarnation <= entry.member.incarnation;
             if instance == Ordering::Less || (instance == Ordering::Equal && needs_refutation) {
-                suspicion::accuse(context, header);
+                suspicion::notify_accused(context, header);
             }
         }
 
@@ -187,11 +190,17 @@ impl Gossip {
             let limit = context.retransmit_limit();
             context.rumors.note_matching_digest(limit);
         } else if context.helper_for(header.from).is_none() {
-            self.sync.consider(context, &header.address);
+            self.sync.handle_mismatch(context, &header.address);
         }
     }
 
-    fn answer(&mut self, header: &Header, body: Body, remote_claims: &BTreeMap<NodeId, Claim>) {
+    /// Acts on the body of another node's packet, and replies if the body asks for that.
+    fn handle_body(
+        &mut self,
+        header: &Header,
+        body: Body,
+        remote_claims: &BTreeMap<NodeId, Claim>,
+    ) {
         let from = header.from;
         let to = &header.address;
         let context = &mut self.context;
@@ -199,7 +208,9 @@ impl Gossip {
             Body::JoinAck {
                 via,
                 verdict: Verdict::Accept { part, parts },
-            } => self.join.accepted(context, header, &via, part, parts),
+            } => self
+                .join
+                .handle_acceptance(context, header, &via, part, parts),
             Body::Ping { seq, target, nonce } => {
                 if target == context.id && nonce == context.nonce {
                     let lag_ms = u32::try_from(self.lag.as_millis()).unwrap_or(u32::MAX);
@@ -210,9 +221,9 @@ impl Gossip {
             }
             Body::Ack { seq, lag_ms } => {
                 note_lag(context, from, Duration::from_millis(lag_ms.into()));
-                if !self.probes.acked(context, from, seq) {
+                if !self.probes.handle_ack(context, from, seq) {
                     self.indirect
-                        .answered(context, Some(from), seq, Outcome::Ack);
+                        .handle_answer(context, Some(from), seq, Outcome::Ack);
                 }
             }
             Body::WrongTarget { seq } => self.wrong_target(Some(from), seq),
@@ -228,8 +239,10 @@ impl Gossip {
             Body::PingRes { seq, outcome } => {
                 self.probes.helper_answered(context, from, seq, outcome);
             }
-            Body::SyncReq { buckets } => sync::answer(context, to, &buckets),
-            Body::SyncRes { buckets } => sync::finish(context, to, &buckets, remote_claims),
+            Body::SyncReq { buckets } => sync::handle_request(context, to, &buckets),
+            Body::SyncRes { buckets } => {
+                sync::handle_response(context, to, &buckets, remote_claims)
+            }
             Body::Leave => context.emit(to, Body::LeaveAck, Vec::new()),
             Body::Join { .. }
             | Body::JoinAck { .. }

@@ -48,7 +48,7 @@ impl Reconnects {
 
     /// Schedules attempts for a member that has just died. The first one is at a random time, so
     /// that not all members try at once.
-    pub(super) fn plan(&mut self, context: &mut Context, id: NodeId) {
+    pub(super) fn schedule(&mut self, context: &mut Context, id: NodeId) {
         let first = interval(context, id).mul_f64(context.rng.random::<f64>());
         let at = context.now + context.config.reconnect_pace + first;
         if let Some(entry) = context.table.get_mut(id) {

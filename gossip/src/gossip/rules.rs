@@ -30,7 +30,7 @@ impl Gossip {
     /// Announces this node's rules, or retracts them if they are empty or too large. A record that
     /// does not fit into a packet would block the updates behind it.
     pub fn set_rules(&mut self, rules: &[u8], now: Duration) {
-        self.enter(now);
+        self.advance_clock(now);
         let mut changed = self.me().clone();
         changed.set_rules(rules);
         if rules.len() + RESERVE_BYTES > MAX_FIELD_BYTES
@@ -39,7 +39,8 @@ impl Gossip {
             changed.set_rules(&[]);
         }
         if changed != *self.me() {
-            self.context.amend(|me| me.set_rules(changed.rules()));
+            self.context
+                .amend_own_record(|me| me.set_rules(changed.rules()));
         }
     }
 }

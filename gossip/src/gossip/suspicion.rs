@@ -87,7 +87,7 @@ pub(super) fn suspect(
 
 /// Notifies a member that it is considered suspect or dead, so that it can refute this (Lifeguard's
 /// buddy system).
-pub(super) fn accuse(context: &mut Context, header: &Header) {
+pub(super) fn notify_accused(context: &mut Context, header: &Header) {
     let now = context.now;
     let Some(entry) = context.table.get_mut(header.from) else {
         return;
@@ -144,6 +144,8 @@ struct Timeout {
 }
 
 impl Timeout {
+    /// Computes the inputs that all current suspicions share. The shortest timeout grows with the
+    /// logarithm of the number of live members.
     fn new(context: &Context) -> Self {
         let config = &context.config;
         let members = context.table.live().len();

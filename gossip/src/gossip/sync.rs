@@ -20,7 +20,7 @@ pub(super) struct AntiEntropy {
 impl AntiEntropy {
     /// Another member's table differs. While there are updates, these may be the only reason, so
     /// the sync waits longer.
-    pub(super) fn consider(&mut self, context: &mut Context, address: &str) {
+    pub(super) fn handle_mismatch(&mut self, context: &mut Context, address: &str) {
         let factor = if context.rumors.is_empty() { 1 } else { 4 };
         let wait = context.config.sync_interval * factor;
         if !context.announced || self.last.is_some_and(|at| context.now < at + wait) {
@@ -34,7 +34,7 @@ impl AntiEntropy {
 }
 
 /// Sends the records of the buckets that differ, whole buckets to a packet where they fit.
-pub(super) fn answer(context: &mut Context, to: &str, remote: &[u64]) {
+pub(super) fn handle_request(context: &mut Context, to: &str, remote: &[u64]) {
     let mut covered = Vec::new();
     let mut load = Vec::new();
     let mut size = 0;
@@ -68,7 +68,7 @@ pub(super) fn answer(context: &mut Context, to: &str, remote: &[u64]) {
 
 /// The answer to a sync request was merged. Sends back the records of the same buckets that the
 /// other node may lack.
-pub(super) fn finish(
+pub(super) fn handle_response(
     context: &mut Context,
     to: &str,
     answered: &[u8],

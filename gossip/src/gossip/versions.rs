@@ -76,7 +76,7 @@ impl Gossip {
                 Some(remote),
             ) => {
                 self.join
-                    .refused(context, header, via, refusal(own, remote));
+                    .handle_refusal(context, header, via, refusal(own, remote));
             }
             // It still shows that a member is no longer at this address.
             (Body::WrongTarget { seq }, Some(_), _) => self.wrong_target(None, *seq),

@@ -254,6 +254,8 @@ impl Clients {
         is_free && published && patterns.services.is_idle(client) && patterns.queues.is_idle(client)
     }
 
+    /// Takes the next segment to write to a client. For a client that can get both, replies come
+    /// before tasks.
     pub(crate) fn take_segment(
         &self,
         patterns: &mut Patterns,
@@ -274,6 +276,7 @@ impl Clients {
         patterns.queues.take_segment(client).map(Segment::Tasks)
     }
 
+    /// Registers a client with the router, and with the messaging pattern that its kind uses.
     pub(crate) fn open(
         &mut self,
         patterns: &mut Patterns,
@@ -343,6 +346,8 @@ impl Clients {
         }
     }
 
+    /// Forgets a client, and tells the messaging patterns that it has used. Ignores an unknown
+    /// client.
     pub(crate) fn close(&mut self, patterns: &mut Patterns, client: ClientId, now: Time) {
         let Some(kind) = self.kinds.remove(&client) else {
             return;
@@ -377,6 +382,8 @@ impl Clients {
         }
     }
 
+    /// Passes a client's messages to the messaging pattern that its kind uses. Publications and
+    /// pushes that the client has no right to send are left out.
     pub(crate) fn handle_messages(
         &mut self,
         context: &mut Context,

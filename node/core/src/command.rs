@@ -239,11 +239,11 @@ impl Command {
     /// Parses a command. The error explains the correct format.
     pub fn parse(message: &Parts<'_>) -> Result<Self, Wrong> {
         match message.first() {
-            PUBLISH | PUBLISH_KEYED => publish(message),
-            first if is_about_connection(first) => connection(message),
-            b"$zmesh.subscribe" => join(message),
-            b"$zmesh.unsubscribe" => leave(message),
-            first if is_about_tasks(first) => task(message),
+            PUBLISH | PUBLISH_KEYED => parse_publish(message),
+            first if is_about_connection(first) => parse_connection(message),
+            b"$zmesh.subscribe" => parse_join(message),
+            b"$zmesh.unsubscribe" => parse_leave(message),
+            first if is_about_tasks(first) => parse_task_command(message),
             b"$zmesh.request" | b"$zmesh.request-all" => request::request(message),
             b"$zmesh.request-within" => request::request_within(message),
             b"$zmesh.fail-request" => match (message.get(1), message.get(2), message.count()) {
@@ -302,7 +302,7 @@ fn is_about_tasks(first: &[u8]) -> bool {
     )
 }
 
-fn connection(message: &Parts<'_>) -> Result<Command, Wrong> {
+fn parse_connection(message: &Parts<'_>) -> Result<Command, Wrong> {
     match (message.first(), message.get(1), message.count()) {
         (b"$zmesh.notices", _, 1) => Ok(Command::Notices),
         (b"$zmesh.sync", Some(id), 2) if id.len() <= MAX_NAME_BYTES => Ok(Command::Sync {
@@ -317,7 +317,9 @@ fn connection(message: &Parts<'_>) -> Result<Command, Wrong> {
     }
 }
 
-fn publish(message: &Parts<'_>) -> Result<Command, Wrong> {
+/// Parses `$zmesh.publish` or `$zmesh.publish-keyed`. An error carries the command's id, if that is
+/// valid.
+fn parse_publish(message: &Parts<'_>) -> Result<Command, Wrong> {
     let is_keyed = message.first() != PUBLISH;
     let (format, topic_at) = if is_keyed {
         ("[$zmesh.publish-keyed, id, key, topic, frames…]", 3)
@@ -352,7 +354,8 @@ fn is_id(frame: &Bytes) -> bool {
     (1..=MAX_NAME_BYTES).contains(&frame.len())
 }
 
-fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
+/// Parses a `$zmesh.subscribe` that joins a group, with its optional credit and affinity.
+fn parse_join(message: &Parts<'_>) -> Result<Command, Wrong> {
     let (Some(prefix), Some(group)) = (message.get(1), message.get(2)) else {
         return Err(GROUPS.into());
     };
@@ -397,7 +400,7 @@ pub(crate) fn without_serial(command: Bytes) -> Bytes {
     }
 }
 
-fn leave(message: &Parts<'_>) -> Result<Command, Wrong> {
+fn parse_leave(message: &Parts<'_>) -> Result<Command, Wrong> {
     match (message.get(1), message.get(2), message.count()) {
         (Some(prefix), Some(group), 3) => Ok(Command::Leave {
             name: group_name(&group, &prefix)?,
@@ -421,7 +424,8 @@ fn group_name(group: &[u8], prefix: &[u8]) -> Result<Bytes, String> {
     Ok(groups::name(group, prefix))
 }
 
-fn task(message: &Parts<'_>) -> Result<Command, Wrong> {
+/// Parses a worker's command that starts or stops work on a queue, or reports on a task.
+fn parse_task_command(message: &Parts<'_>) -> Result<Command, Wrong> {
     let arguments = (message.get(1), message.get(2), message.count());
     match (message.first(), arguments) {
         (b"$zmesh.work", (Some(queue), Some(credit), 3)) => {
@@ -448,7 +452,7 @@ fn task(message: &Parts<'_>) -> Result<Command, Wrong> {
         }
         (b"$zmesh.retry", (Some(id), delay, 4)) => Ok(Command::Retry {
             id,
-            delay: push::delay(delay, "[$zmesh.retry, task id, delay, reason]")?,
+            delay: push::parse_delay(delay, "[$zmesh.retry, task id, delay, reason]")?,
             reason: reason(&message.get(3).unwrap_or_default()),
         }),
         (b"$zmesh.reject", (Some(id), Some(text), 3)) => {

@@ -409,6 +409,8 @@ impl Core {
             .fold(self.base.patterns.next_deadline(), Time::min)
     }
 
+    /// Runs the timers of all parts of the core. The periodic reviews run only at the router's
+    /// tick.
     fn handle_timeout(&mut self) {
         let now = self.base.context.now;
         self.base.context.mesh.handle_timeout(now);

@@ -161,7 +161,7 @@ impl Dialing {
         self.load.set_nodes(names.len());
         self.outputs.set_limits(self.load.limits(now));
         for peer in Vec::from_iter(self.peers()) {
-            self.change(peer, now, |_, _| {});
+            self.update_dial(peer, now, |_, _| {});
         }
     }
 
@@ -254,7 +254,7 @@ impl Dialing {
     /// ends at `until`.
     fn handle_rest(&mut self, peer: Instance, until: Option<Time>, now: Time) {
         self.ping_due.remove(&peer);
-        self.change(peer, now, |dial, _| dial.set_rest(until));
+        self.update_dial(peer, now, |dial, _| dial.set_rest(until));
     }
 
     /// The instance ids of the peers whose gossip arrives although their links are broken, as last
@@ -276,7 +276,7 @@ impl Dialing {
         if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
             return test.handle_reached(attempt, &mut self.outputs);
         }
-        self.change(attempt.peer(), now, |dial, outputs| {
+        self.update_dial(attempt.peer(), now, |dial, outputs| {
             dial.handle_reached(attempt, outputs, now);
         });
     }
@@ -289,7 +289,7 @@ impl Dialing {
         }
 
         self.outputs.note_opened(attempt);
-        self.change(attempt.peer(), now, |dial, outputs| {
+        self.update_dial(attempt.peer(), now, |dial, outputs| {
             dial.handle_opened(attempt, outputs, now);
         });
 
@@ -313,7 +313,7 @@ impl Dialing {
             return test.handle_failed(attempt, failure);
         }
         self.outputs.note_failed(attempt);
-        self.change(attempt.peer(), now, |dial, outputs| {
+        self.update_dial(attempt.peer(), now, |dial, outputs| {
             dial.handle_failed(attempt, failure, outputs, now);
         });
     }
@@ -328,7 +328,7 @@ impl Dialing {
 
         let was_overdue = dial.note_answer(now);
         if was_overdue {
-            self.change(peer, now, Dial::end_search);
+            self.update_dial(peer, now, Dial::end_search);
         }
         was_overdue
     }
@@ -337,7 +337,7 @@ impl Dialing {
     /// prefers the same relay for its own link, because it probably works both ways.
     pub fn handle_accepted(&mut self, peer: Instance, route: Route, now: Time) {
         if let Route::Through(relay) = route {
-            self.change(peer, now, |dial, _| dial.prefer(relay, now));
+            self.update_dial(peer, now, |dial, _| dial.prefer(relay, now));
         }
     }
 
@@ -348,7 +348,7 @@ impl Dialing {
         }
         let due = self.dials.iter().filter(|(_, it)| it.deadline() <= now);
         for peer in due.map(|(peer, _)| *peer).collect::<Vec<_>>() {
-            self.change(peer, now, |_, _| {});
+            self.update_dial(peer, now, |_, _| {});
         }
         let deadlines = self.dials.values().map(Dial::deadline);
         let next_slot_at = self.outputs.admit(self.last_relay, now);
@@ -403,7 +403,12 @@ impl Dialing {
             .is_some_and(|it| it.works_directly(now))
     }
 
-    fn change(&mut self, peer: Instance, now: Time, change: impl FnOnce(&mut Dial, &mut Outputs)) {
+    fn update_dial(
+        &mut self,
+        peer: Instance,
+        now: Time,
+        change: impl FnOnce(&mut Dial, &mut Outputs),
+    ) {
         let Some(mut dial) = self.dials.remove(&peer) else {
             return;
         };

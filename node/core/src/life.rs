@@ -155,7 +155,9 @@ impl Life {
             return None;
         }
 
-        let news = self.judge(core, now).or_else(|| self.review_rules(core));
+        let news = self
+            .review_role(core, now)
+            .or_else(|| self.review_rules(core));
         let event = news.or_else(|| match &mut self.phase {
             Phase::Draining(drain) => {
                 let members = self.members.as_ref();
@@ -163,7 +165,7 @@ impl Life {
                 let act = drain.advance(core, members, connections, now);
                 act.map(Event::Drain)
             }
-            _ => self.join(core, now),
+            _ => self.advance_join(core, now),
         });
         self.check_at = match (&self.phase, event) {
             (_, Some(_)) => now,
@@ -205,8 +207,8 @@ impl Life {
         }
     }
 
-    fn judge(&mut self, core: &Core, now: Time) -> Option<Event> {
-        let mut new = self.fitness.judge(core, self.members.as_ref()?, now);
+    fn review_role(&mut self, core: &Core, now: Time) -> Option<Event> {
+        let mut new = self.fitness.decide_role(core, self.members.as_ref()?, now);
         new.owns &= matches!(self.phase, Phase::Joined | Phase::Running);
         if matches!(self.phase, Phase::Starting | Phase::Greeting(_)) {
             // While this node joins, announce no reason for owning nothing, except `Unreachable`.
@@ -223,7 +225,10 @@ impl Life {
         (old != self.rules).then_some(Event::Rules)
     }
 
-    fn join(&mut self, core: &mut Core, now: Time) -> Option<Event> {
+    /// Takes the next step from starting to running, if it is due. Returns `Joined` when the
+    /// greetings are complete or overdue, and `Ready` when this node is in the ring or is a
+    /// standby.
+    fn advance_join(&mut self, core: &mut Core, now: Time) -> Option<Event> {
         let members = self.members.as_ref()?;
         if matches!(self.phase, Phase::Starting) && !core.is_restoring() {
             self.phase = Phase::Greeting(core.awake_time());

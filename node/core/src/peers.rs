@@ -24,7 +24,7 @@ use zmesh_zmtp::pool::{POOL_BYTES, Pool};
 
 pub use self::acks::Urgency;
 use self::incoming::Incoming;
-pub(crate) use self::parts::{WHOLE_BYTES, cut};
+pub(crate) use self::parts::{WHOLE_BYTES, split_message};
 use self::peer::Peer;
 pub(crate) use self::status::Status;
 pub(crate) use self::timers::SESSION_TIMEOUT;

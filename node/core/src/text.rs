@@ -14,7 +14,7 @@ pub fn of(bytes: &[u8]) -> String {
     for chunk in bytes.utf8_chunks() {
         let valid = chunk.valid();
         for (at, c) in valid.char_indices() {
-            if c.is_control() || escaped(&valid.as_bytes()[at..]).is_some() {
+            if c.is_control() || parse_hex_escape(&valid.as_bytes()[at..]).is_some() {
                 escape(&mut text, c.encode_utf8(&mut [0; 4]).as_bytes());
             } else {
                 text.push(c);
@@ -45,7 +45,7 @@ pub fn bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, after @ ..] = rest {
-        let escaped = escaped(rest);
+        let escaped = parse_hex_escape(rest);
         bytes.push(escaped.unwrap_or(*first));
         rest = match escaped {
             Some(_) => &rest[ESCAPE_BYTES..],
@@ -63,7 +63,7 @@ fn escape(text: &mut String, bytes: &[u8]) {
 }
 
 /// If `text` begins with a hex escape such as `\xff`, returns the byte that it stands for.
-fn escaped(text: &[u8]) -> Option<u8> {
+fn parse_hex_escape(text: &[u8]) -> Option<u8> {
     let digits = text.strip_prefix(b"\\x")?.first_chunk::<2>()?;
     let is_digit = |digit: &u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
     if !digits.iter().all(is_digit) {

@@ -157,7 +157,7 @@ impl<'a> Tunnels<'a> {
     /// must pass at most [`TunnelStatus::room`] bytes.
     pub fn handle_read(&mut self, id: TunnelId, bytes: Bytes) {
         let connection = self.state.connections.get_mut(&id);
-        if let Some(body) = connection.and_then(|it| it.spend(bytes)) {
+        if let Some(body) = connection.and_then(|it| it.spend_credit(bytes)) {
             self.post(id, |to| Message::Data(to, body.into()));
         }
     }
@@ -197,6 +197,8 @@ impl<'a> Tunnels<'a> {
         self.state.connections.remove(&id)?.into_error()
     }
 
+    /// Applies a peer's message to its tunnel, and closes the tunnel if the message breaks the
+    /// protocol. For an unknown tunnel, only a request to open it counts.
     pub(crate) fn handle_message(&mut self, peer: Instance, message: Message) {
         let id = TunnelId(peer, message.end());
         if !self.check_sessions(peer) {

@@ -61,7 +61,7 @@ impl Context {
 
     /// Picks up to `count` random members that are alive and not suspect, without `except`. Those
     /// that this node reaches come first.
-    pub(crate) fn pick(&mut self, count: usize, except: &[NodeId]) -> Vec<NodeId> {
+    pub(crate) fn pick_members(&mut self, count: usize, except: &[NodeId]) -> Vec<NodeId> {
         let is_eligible = |id: &NodeId| !except.contains(id) && !self.table.suspects().contains(id);
         let eligible = self.table.others().filter(is_eligible);
         let (reached, silent): (Vec<_>, Vec<_>) = eligible.partition(|&id| self.reaches(id));
@@ -94,7 +94,7 @@ impl Context {
         } else {
             SEARCH_WIDTH
         };
-        let chosen = self.pick(width, except);
+        let chosen = self.pick_members(width, except);
         if !chosen.is_empty() {
             if self.searched_until > self.now + HELPER_SEARCH_BURST {
                 return None;

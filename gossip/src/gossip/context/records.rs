@@ -48,8 +48,8 @@ impl Context {
         };
 
         let member = self.table.get(record.id)?.member.clone();
-        self.report(&member, before);
-        self.spread(&member, before);
+        self.report_change(&member, before);
+        self.handle_record_change(&member, before);
         Some(Change {
             joined: member.is_live() && before.is_none_or(|before| before.state > State::Suspect),
             died: member.state == State::Dead,
@@ -59,7 +59,7 @@ impl Context {
     }
 
     /// Changes this node's own record, and raises its incarnation. No other node may do that.
-    pub(crate) fn amend(&mut self, change: impl FnOnce(&mut Member)) {
+    pub(crate) fn amend_own_record(&mut self, change: impl FnOnce(&mut Member)) {
         let mut record = self.me().clone();
         record.incarnation += 1;
         change(&mut record);
@@ -69,7 +69,7 @@ impl Context {
             record.incarnation = 0;
         }
         if let Merge::Changed(before) = self.table.merge(&record, self.now, &self.config) {
-            self.spread(&record, before);
+            self.handle_record_change(&record, before);
         }
     }
 
@@ -80,7 +80,7 @@ impl Context {
         if claim.claim() < me.claim() || claim.has_same_content(me) {
             return;
         }
-        self.amend(|me| {
+        self.amend_own_record(|me| {
             me.epoch = me.epoch.max(claim.epoch);
             me.incarnation = me.incarnation.max(claim.incarnation + 1);
         });
@@ -91,7 +91,7 @@ impl Context {
     }
 
     /// Handles the consequences of a changed record, including this node's own.
-    fn spread(&mut self, member: &Member, before: Option<Previous>) {
+    fn handle_record_change(&mut self, member: &Member, before: Option<Previous>) {
         if self.announced {
             self.rumors.add(member.id);
         }
@@ -104,7 +104,7 @@ impl Context {
     }
 
     /// Counts a change and reports it as an event.
-    fn report(&mut self, member: &Member, before: Option<Previous>) {
+    fn report_change(&mut self, member: &Member, before: Option<Previous>) {
         let restarted = before.is_some_and(|before| before.nonce != member.nonce);
         let name = member.name.clone();
         let address = member.gossip.clone();

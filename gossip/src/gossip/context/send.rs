@@ -24,10 +24,12 @@ impl Context {
     /// Sends to a member. If it is considered suspect or dead, the same packet tells it so, and it
     /// can refute this in its answer.
     pub(crate) fn send_member(&mut self, id: NodeId, body: Body) {
-        self.send_member_load(id, body, self.config.piggyback_bytes);
+        self.send_with_piggyback(id, body, self.config.piggyback_bytes);
     }
 
-    pub(crate) fn send_member_load(&mut self, id: NodeId, body: Body, load: usize) {
+    /// Like [`Self::send_member`], but with `piggyback_bytes` as the budget for piggybacked
+    /// updates.
+    pub(crate) fn send_with_piggyback(&mut self, id: NodeId, body: Body, piggyback_bytes: usize) {
         let Some(entry) = self.table.get(id) else {
             return;
         };
@@ -37,7 +39,7 @@ impl Context {
             let now = self.now;
             self.change_path(id, |path| path.asked(now));
         }
-        let mut records = self.take_updates(load);
+        let mut records = self.take_updates(piggyback_bytes);
         records.extend(claim);
         self.emit(&to, body, records);
     }
@@ -60,7 +62,7 @@ impl Context {
 
     /// Sends records in as many packets as they need.
     pub(crate) fn emit_parts(&mut self, to: &str, records: Vec<Member>) {
-        for part in parts(records) {
+        for part in split_records(records) {
             self.emit(to, Body::Gossip, part);
         }
     }
@@ -92,6 +94,7 @@ impl Context {
         }
     }
 
+    /// Encodes a packet with the given header, counts it in the statistics, and outputs it.
     pub(crate) fn emit_as(&mut self, header: Header, to: &str, body: Body, records: Vec<Member>) {
         let kind = body.kind() as usize;
         let packet = encode(&Packet {
@@ -147,8 +150,8 @@ impl Context {
     }
 }
 
-/// Cuts records into loads for packets.
-pub(crate) fn parts(records: Vec<Member>) -> Vec<Vec<Member>> {
+/// Splits records into groups, one for each packet.
+pub(crate) fn split_records(records: Vec<Member>) -> Vec<Vec<Member>> {
     let mut parts: Vec<Vec<Member>> = Vec::new();
     let mut room = 0;
     for record in records {

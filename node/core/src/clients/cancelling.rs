@@ -22,7 +22,7 @@ pub(crate) fn notify_cancelled(
         Ok(Verdict::Finished) => "finished",
         Ok(_) => "unknown",
         Err(error) => {
-            let (code, text) = explain(error);
+            let (code, text) = error_code_and_text(error);
             return refuse_push(replies, client, id, code, text);
         }
     };
@@ -30,7 +30,7 @@ pub(crate) fn notify_cancelled(
     answer_push(replies, client, id, &answer);
 }
 
-fn explain(error: InquiryError) -> (&'static str, &'static str) {
+fn error_code_and_text(error: InquiryError) -> (&'static str, &'static str) {
     match error {
         InquiryError::Late => (
             "timeout",

@@ -110,20 +110,20 @@ impl Notices {
         let is_unreachable = is_cut_off || lacks_disk || mesh.awaits_replica();
         match self.state {
             State::Leaving => {}
-            _ if is_unreachable => self.change(replies, State::Unreachable),
-            _ => self.change(replies, State::Ready),
+            _ if is_unreachable => self.set_state(replies, State::Unreachable),
+            _ => self.set_state(replies, State::Ready),
         }
     }
 
     pub(crate) fn handle_leaving(&mut self, replies: &mut Replies) {
-        self.change(replies, State::Leaving);
+        self.set_state(replies, State::Leaving);
     }
 
     pub(crate) fn handle_withdrawal(&mut self) {
         self.is_withdrawn = true;
     }
 
-    fn change(&mut self, replies: &mut Replies, state: State) {
+    fn set_state(&mut self, replies: &mut Replies, state: State) {
         invariant("a leaving node never announces another state", || {
             self.state != State::Leaving || state == State::Leaving
         });

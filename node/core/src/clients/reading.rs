@@ -5,6 +5,7 @@ use crate::mesh::ClientId;
 use crate::patterns::Patterns;
 
 impl Clients {
+    /// Whether the driver may read more from a client. `false` applies back-pressure.
     pub(crate) fn may_read(&self, patterns: &mut Patterns, client: ClientId) -> bool {
         match self.kinds.get(&client) {
             Some(ClientKind::Publisher) if patterns.queues.pushes().slows(client) => {

@@ -165,7 +165,7 @@ impl Rights {
     /// The prefixes that a client may subscribe to when it asks for `prefix`: that prefix itself,
     /// or the longer ones that its rule allows. If any topics are denied, reports that to the
     /// driver.
-    pub(crate) fn narrowed(
+    pub(crate) fn permitted_prefixes(
         &self,
         context: &mut Context,
         client: ClientId,

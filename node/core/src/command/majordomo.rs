@@ -122,7 +122,7 @@ fn number_of(side: Side, command: u8) -> u8 {
 
 /// Builds the header frames of a Majordomo message that this node sends. With `is_packed`, all
 /// fields share one frame.
-fn begin<'a>(
+fn header_frames<'a>(
     version: Version,
     side: Side,
     is_packed: bool,
@@ -161,7 +161,7 @@ impl WorkerFormat {
     /// Builds the header frames of a Majordomo message to the worker, in the worker's dialect.
     pub(crate) fn begin(self, command: u8) -> Vec<Cow<'static, [u8]>> {
         let delimiter = self.delimiter.then_some(Cow::Borrowed(&b""[..]));
-        let head = begin(self.version, Side::Worker, self.is_packed, command, None);
+        let head = header_frames(self.version, Side::Worker, self.is_packed, command, None);
         delimiter.into_iter().chain(head).collect()
     }
 
@@ -188,13 +188,13 @@ pub(crate) struct ClientFormat {
 
 impl ClientFormat {
     /// The frames before the body of a final reply, or of a partial reply if `last` is false.
-    pub(crate) fn begin(&self, last: bool) -> Vec<Cow<'_, [u8]>> {
+    pub(crate) fn header_frames(&self, last: bool) -> Vec<Cow<'_, [u8]>> {
         if self.version == Version::V1 {
             let head = [self.version.name(Side::Client), &self.service];
             return head.map(Cow::Borrowed).into();
         }
         let command = if last { 3 } else { 2 };
-        begin(
+        header_frames(
             self.version,
             Side::Client,
             self.is_packed,

@@ -86,6 +86,7 @@ impl QueueCommand {
 }
 
 impl Push {
+    /// Parses any of the push commands. The first frame decides whether a key and a delay follow.
     fn parse(message: &Parts<'_>) -> Result<Self, String> {
         let first = message.first();
         let is_tracked = first == PUSH_TRACKED;
@@ -106,8 +107,12 @@ impl Push {
             return Err(text);
         }
 
-        let later =
-            |format| Ok::<_, String>((delay(message.get(queue_at + 1), format)?, queue_at + 2));
+        let later = |format| {
+            Ok::<_, String>((
+                parse_delay(message.get(queue_at + 1), format)?,
+                queue_at + 2,
+            ))
+        };
         let (delay, body_at) = match first {
             PUSH => (Time::ZERO, 3),
             PUSH_KEYED => later(KEYED)?,
@@ -149,7 +154,7 @@ impl Cancel {
 
 /// Parses a task's delay, given in milliseconds. `format` is the syntax of the command, which the
 /// error text quotes.
-pub(super) fn delay(frame: Option<Bytes>, format: &str) -> Result<Time, String> {
+pub(super) fn parse_delay(frame: Option<Bytes>, format: &str) -> Result<Time, String> {
     let millis = frame.and_then(|it| str::from_utf8(&it).ok()?.parse().ok());
     let delay = millis.map(Time::from_millis).filter(|it| *it <= MAX_DELAY);
     delay.ok_or_else(|| {

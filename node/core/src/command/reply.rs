@@ -73,7 +73,7 @@ impl Reply {
         match &self.form {
             Form::Plain => {}
             Form::Named(name) => frames.extend([b"$zmesh.reply", &name[..]].map(Cow::Borrowed)),
-            Form::Majordomo(requester) => frames.extend(requester.begin(last)),
+            Form::Majordomo(requester) => frames.extend(requester.header_frames(last)),
             Form::Unchanged { envelope, .. } => frames.extend(envelope.iter().map(Cow::from)),
         }
         frames

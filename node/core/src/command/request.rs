@@ -12,6 +12,7 @@ use crate::wire::PartitionSet;
 
 const NAME_RULE: &str = "the name of a request has at most 255 bytes";
 
+/// Parses a request without a deadline of its own, to one worker of a service or to all of them.
 pub(super) fn request(message: &Parts<'_>) -> Result<Command, Wrong> {
     let (Some(name), Some(service)) = (message.get(1), message.get(2)) else {
         let command = text::of(message.first());
@@ -38,6 +39,7 @@ pub(super) fn request(message: &Parts<'_>) -> Result<Command, Wrong> {
     })
 }
 
+/// Parses `$zmesh.request-within`, whose deadline is given in milliseconds.
 pub(super) fn request_within(message: &Parts<'_>) -> Result<Command, Wrong> {
     let shape = "the format is [$zmesh.request-within, name, service, deadline, body…]";
     let name = message.get(1).ok_or(shape)?;
@@ -79,6 +81,7 @@ pub(super) fn get_topic(message: &Parts<'_>) -> Result<Command, Wrong> {
     }
 }
 
+/// Parses `$zmesh.get`. Its optional `next` frame lists the partitions that are still to be read.
 pub(super) fn get(message: &Parts<'_>) -> Result<Command, Wrong> {
     let shape = "the format is [$zmesh.get, prefix], and [$zmesh.get, prefix, next] for the next \
                  page of a REQ socket, with `next` from the last reply";
@@ -106,6 +109,7 @@ pub(super) fn get(message: &Parts<'_>) -> Result<Command, Wrong> {
     })
 }
 
+/// Parses `$zmesh.serve`. A worker that wants the deadlines of requests adds the frame `deadlines`.
 pub(super) fn serve(message: &Parts<'_>) -> Result<Command, Wrong> {
     let shape = "the format is [$zmesh.serve, service, credit]";
     let gets_deadlines = message.get(3).is_some_and(|it| it == "deadlines");

@@ -153,13 +153,13 @@ impl Arrivals {
             if acks.is_some() && !client.sends_pings {
                 self.confirm(acked)
             } else {
-                self.ask(context)
+                self.ping_if_waiting(context)
             }
         }
         self.unconfirmed = self.spans.iter().map(|span| span.messages).sum();
     }
 
-    fn ask(&mut self, context: &mut Context) {
+    fn ping_if_waiting(&mut self, context: &mut Context) {
         let client = &context.client;
         let is_cheap = client.profile.is_local() || self.spans.len() >= REMOTE_SPANS;
         if (is_cheap || client.is_draining()) && self.is_waiting() && !client.is_half_closed() {

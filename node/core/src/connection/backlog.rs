@@ -35,6 +35,8 @@ impl Backlog {
         }
     }
 
+    /// Follows the client's backlog from its queue through the socket to its host, by as many
+    /// stages as are complete. If the host is silent, a sent backlog counts as arrived.
     pub(super) fn review(
         &mut self,
         context: &mut Context,

@@ -143,6 +143,8 @@ impl Caller {
             && (phase >= DrainPhase::Senders || !is_nested())
     }
 
+    /// Handles the timers that are due. The last byte of the last reply is released a while after
+    /// the host has acked the bytes before it.
     pub(super) fn review(&mut self, context: &mut Context) {
         let now = context.now;
         self.expected_until.take_if(|at| now >= *at);

@@ -61,6 +61,8 @@ impl Delivery {
         }
     }
 
+    /// Returns what to write to the client next, or why nothing can be written. Remembers where
+    /// messages and tasks end in the stream, for [`Self::handle_written`].
     pub(super) fn poll_write(
         &mut self,
         core: &mut Core,
@@ -111,6 +113,7 @@ impl Delivery {
         }
     }
 
+    /// Accounts for the messages and tasks that the socket has taken since the last call.
     pub(super) fn handle_written(&mut self, context: &mut Context) {
         let Socket { written, sent, .. } = context.socket;
         let mut has_new_span = false;

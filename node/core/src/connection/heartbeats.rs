@@ -62,6 +62,8 @@ impl Heartbeats {
         self.pulse.heard();
     }
 
+    /// Runs the periodic check. If nothing was written since the last one, frees buffers and may
+    /// ping the client. Also checks that an awaited worker still responds.
     pub(super) fn check(&mut self, context: &mut Context, delivery: &mut Delivery) {
         if self.written_by_check == context.socket.written {
             context.output(Output::Compact);

@@ -140,11 +140,11 @@ impl Receipts {
             && self.last_write.end >= self.asked_bytes + ASK_BYTES
             && !context.client.is_half_closed()
         {
-            self.ask(context);
+            self.send_numbered_ping(context);
         }
     }
 
-    fn ask(&mut self, context: &mut Context) {
+    fn send_numbered_ping(&mut self, context: &mut Context) {
         if context.socket.has_room && self.asked < self.written {
             self.asked = self.written;
             self.asked_bytes = self.last_write.end;
@@ -167,7 +167,7 @@ impl Receipts {
             && !client.is_half_closed()
             && (client.sends_pings || host.acks.is_none());
         if is_asked {
-            self.ask(context);
+            self.send_numbered_ping(context);
         }
 
         let acked = match host.acks {

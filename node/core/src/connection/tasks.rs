@@ -41,6 +41,8 @@ impl Tasks {
         }
     }
 
+    /// Counts the bytes of tasks that the socket has taken, and reports them. For a silent worker
+    /// in a drain, the report waits until its host has acked them.
     pub(super) fn handle_written(&mut self, context: &mut Context) {
         // Parts of tasks are reported, too, because a large one takes time.
         while let Some(first) = self.unwritten.front_mut() {

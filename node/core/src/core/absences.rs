@@ -133,7 +133,9 @@ impl Core {
             let is_placed = patterns.values.has_claimed() && patterns.queues.is_settled();
             !is_restoring && is_placed && !(mesh.has_successor() && has_only_copies())
         };
-        self.base.absences.state(mesh, holdings, is_settled, now);
+        self.base
+            .absences
+            .renew_statement(mesh, holdings, is_settled, now);
         self.base.absences.review(&mut context.mesh, now);
         self.base.disk.note_evidence(&mut self.base.absences, now);
 

@@ -78,6 +78,8 @@ impl Core {
         ]
     }
 
+    /// Periodically lists what this node waits for, and logs the waits that last. Does nothing
+    /// while the log of decisions is off.
     pub(super) fn review_waits(&mut self) {
         let now = self.base.context.now;
         if !self.base.context.decisions.is_enabled() || now < self.waits.list_at {
@@ -99,6 +101,8 @@ impl Core {
         self.waits.review(waits, decisions, now);
     }
 
+    /// Adds the waits for this node's disk, and for data that has not reached its owners or is
+    /// missing.
     fn list_data_waits(&self, waits: &mut Vec<Wait>) {
         if self.is_restoring() {
             let text = "disk: waits to hear from the former members, or is loading the stored data";

@@ -162,6 +162,7 @@ impl Core {
         Ok(())
     }
 
+    /// Passes a peer's message to the part of the core that handles its kind.
     fn dispatch(&mut self, peer: Instance, message: Carried, now: Time) {
         let is_data = matches!(message, Carried::Queue(_) | Carried::Values(_));
         let context = &mut self.base.context;

@@ -15,6 +15,8 @@ impl Core {
         self.doubts_disk = doubts_disk;
     }
 
+    /// Tells the router whether this node may be unaware of some groups, and tells the queues which
+    /// groups are durable and which have clients.
     pub(super) fn review_groups(&mut self) {
         let is_cut_off = self.base.absences.is_outnumbered(self.mesh());
         let now = self.base.context.now;
@@ -65,6 +67,7 @@ impl Core {
         }
     }
 
+    /// Subscribes a group's client to those parts of `prefix` that its rights allow.
     pub(super) fn subscribe_member(
         &mut self,
         client: ClientId,
@@ -72,7 +75,7 @@ impl Core {
     ) -> Result<(), SubscribeError> {
         let rights = self.base.clients.rights_mut();
         let now = self.base.context.now;
-        let parts = rights.narrowed(&mut self.base.context, client, prefix);
+        let parts = rights.permitted_prefixes(&mut self.base.context, client, prefix);
         let Some(member) = self.base.clients.members_mut().get_mut(client) else {
             return Ok(());
         };
@@ -95,6 +98,8 @@ impl Core {
         Ok(())
     }
 
+    /// Ends a client's subscription to `prefix`. A group's client also stops getting the tasks of
+    /// that subscription.
     pub(super) fn unsubscribe(&mut self, client: ClientId, prefix: &[u8]) {
         let Some(member) = self.base.clients.members_mut().get_mut(client) else {
             return self.base.unsubscribe(client, prefix);

@@ -46,6 +46,8 @@ impl Core {
         self.base.clients.announce_state(&self.base.context.mesh);
     }
 
+    /// Applies gossip's new view of the members to all parts of the core, including the ring and
+    /// the rules that the members gossip.
     pub(super) fn handle_topology(&mut self, topology: Topology) {
         let context = &mut self.base.context;
         let patterns = &mut self.base.patterns;

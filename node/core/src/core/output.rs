@@ -42,7 +42,7 @@ impl Core {
             match output? {
                 Output::Inner(inner) => {
                     self.prefetch();
-                    self.pass(inner);
+                    self.route_inner(inner);
                 }
                 output => {
                     let Some(output) = self.edges.divert(&mut self.base, output) else {
@@ -71,7 +71,8 @@ impl Core {
         }
     }
 
-    fn pass(&mut self, inner: Inner) {
+    /// Delivers an output of one part of the core to the part or client that it is meant for.
+    fn route_inner(&mut self, inner: Inner) {
         let Patterns {
             router,
             services,

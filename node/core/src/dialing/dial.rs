@@ -181,6 +181,8 @@ impl Dial {
         outputs.close(self.link.take().map(|it| it.attempt));
     }
 
+    /// Handles a connection attempt that has reached the peer. Begins the handshake on it, holds it
+    /// back while the usual route gets a chance, or closes it.
     pub(super) fn handle_reached(&mut self, attempt: Attempt, outputs: &mut Outputs, now: Time) {
         if !self.take_racing(attempt) {
             return;
@@ -215,6 +217,8 @@ impl Dial {
         }
     }
 
+    /// Makes the chosen attempt the link to the peer, and closes the previous link. Ignores any
+    /// other attempt.
     pub(super) fn handle_opened(&mut self, attempt: Attempt, outputs: &mut Outputs, now: Time) {
         if self.chosen() != Some(attempt) {
             return;
@@ -244,6 +248,8 @@ impl Dial {
         self.failed_handshakes = 0;
     }
 
+    /// Handles the end of the link, of a handshake or of a connection attempt. Reports the failure
+    /// only if neither a link nor a handshake is left.
     pub(super) fn handle_failed(
         &mut self,
         attempt: Attempt,
@@ -277,7 +283,7 @@ impl Dial {
             self.probation.note_failure();
         }
         if self.link.is_none() && self.chosen().is_none() {
-            self.report(route, failure, outputs);
+            self.report_failure(route, failure, outputs);
         }
     }
 
@@ -305,7 +311,7 @@ impl Dial {
     /// Notes a failed connection to the peer. A refusal or reset on the direct route is reported to
     /// gossip at once. That is safe, because gossip asks other members before it declares the peer
     /// dead.
-    fn report(&mut self, route: Route, failure: Failure, outputs: &mut Outputs) {
+    fn report_failure(&mut self, route: Route, failure: Failure, outputs: &mut Outputs) {
         self.refusal.note_failure(route, failure);
         let address = || self.target.address.clone();
         match failure {

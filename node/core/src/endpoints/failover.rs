@@ -150,6 +150,8 @@ impl Candidacy {
         holds
     }
 
+    /// Whether this node should hold the failover `address` now. `holders` are the nodes that claim
+    /// it. If several do, a hash of the address and the node decides.
     fn is_chosen(
         &self,
         router: &Router,

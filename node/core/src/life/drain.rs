@@ -126,7 +126,7 @@ impl Senders {
 
     /// Once the publishers and pushers that the drain is closing have disconnected, notes how much
     /// clients have sent. The drain then waits until other nodes have all of it.
-    fn follow(&mut self, core: &mut Core, connections: Connections, now: Time) {
+    fn mark_sent_once_closed(&mut self, core: &mut Core, connections: Connections, now: Time) {
         let is_any_left = self.are_all_closing && connections.has_publishers;
         let are_closing = connections.has_stopped_senders || is_any_left;
         let have_closed = self.were_closing && !are_closing;
@@ -140,6 +140,8 @@ impl Senders {
 }
 
 impl Drain {
+    /// Tells the core that this node is leaving, and starts the steps of a drain that is limited by
+    /// `timeout`.
     pub(super) fn begin(core: &mut Core, timeout: Time, now: Time) -> Self {
         let steps = Steps::begin(now).within(timeout);
         core.limit_edge_moves(steps.wait_deadline(), now);
@@ -182,6 +184,7 @@ impl Drain {
         act
     }
 
+    /// Returns the next action of the drain, or `None` if it has to wait.
     fn next_act(
         &mut self,
         core: &mut Core,
@@ -189,7 +192,7 @@ impl Drain {
         connections: Connections,
         now: Time,
     ) -> Option<Act> {
-        self.senders.follow(core, connections, now);
+        self.senders.mark_sent_once_closed(core, connections, now);
         let is_mesh_stopping = !core.mesh().live().is_empty() && !core.mesh().has_successor();
         if is_mesh_stopping && !self.senders.are_all_stopped {
             self.senders.are_all_stopped = true;
@@ -246,6 +249,8 @@ impl Drain {
         }
     }
 
+    /// Carries out the part of an action that concerns the core and the drain. The driver does the
+    /// rest.
     fn perform(&mut self, core: &mut Core, act: Act, others: Vec<Instance>, now: Time) {
         match act {
             Act::MarkSent => {
@@ -286,6 +291,8 @@ impl Drain {
         }
     }
 
+    /// Collects the conditions that decide whether a step is complete. `others` are the members
+    /// that are handing off their data, too.
     fn facts(&self, core: &Core, others: &[Instance], connections: Connections) -> Facts {
         let mesh = core.mesh();
         let services = core.services();

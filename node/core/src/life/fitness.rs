@@ -78,9 +78,11 @@ impl Fitness {
         self.is_waiting = true;
     }
 
-    pub(super) fn judge(&mut self, core: &Core, members: &Members, now: Time) -> Role {
+    /// Decides whether this node owns partitions, and which reason it has not to. Whether it gives
+    /// them up also depends on how fit its peers are.
+    pub(super) fn decide_role(&mut self, core: &Core, members: &Members, now: Time) -> Role {
         let mesh = core.mesh();
-        let failure = self.failure(core, members, now);
+        let failure = self.detect_failure(core, members, now);
         self.count_returns(mesh, failure.is_some(), now);
 
         // `must_wait` also ends an expired wait, so it runs even if another reason applies.
@@ -114,10 +116,12 @@ impl Fitness {
         Role::new(!yields, reason, self.returns)
     }
 
-    fn failure(&mut self, core: &Core, members: &Members, now: Time) -> Option<Standby> {
+    /// Returns the reason to stand by if this node's links or its disk have failed for long enough.
+    /// Also updates the times from which link failures are measured.
+    fn detect_failure(&mut self, core: &Core, members: &Members, now: Time) -> Option<Standby> {
         let mesh = core.mesh();
 
-        let linkable = members.linkable(&self.reach.unlinked);
+        let linkable = members.count_linkable(&self.reach.unlinked);
         let is_any_heard = members.is_any_alive() || !self.reach.unlinked.is_empty();
         // Expect links only from members that do not report themselves unreachable, because a
         // missing link is otherwise their fault. Once this node has failed, any member counts.

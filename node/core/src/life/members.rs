@@ -48,7 +48,7 @@ impl Members {
 
     /// Counts the other members that should be able to link to this node: they are alive or their
     /// gossip is still `heard`, and they do not report themselves unreachable.
-    pub(super) fn linkable(&self, heard: &BTreeSet<Instance>) -> usize {
+    pub(super) fn count_linkable(&self, heard: &BTreeSet<Instance>) -> usize {
         let mut all = heard.clone();
         for (instance, member) in &self.others {
             if member.role().reason == Some(Standby::Unreachable) {

@@ -220,6 +220,7 @@ impl Steps {
         None
     }
 
+    /// Whether the drain may leave the current step, because its goal is met or its time is up.
     fn is_step_complete(&self, facts: &Facts, now: Time) -> bool {
         let waited = now.saturating_sub(self.since);
         let gives_up = now >= self.wait_deadline;

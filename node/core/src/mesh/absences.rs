@@ -219,7 +219,7 @@ impl Absences {
     /// be missing. It first saves what `mesh` knows about each process, because the new view makes
     /// `mesh` forget the former process of a restarted node.
     pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
-        self.observe(mesh, now);
+        self.update_processes(mesh, now);
         let is_on_standby = mesh.own_standby().is_some() && !mesh.is_unreachable();
         let is_stranger = mesh.is_in_ring() || is_on_standby;
         mesh.handle_topology(topology, now);
@@ -268,7 +268,7 @@ impl Absences {
     /// Works out which members have data that may be missing, and tells `mesh` whether the live
     /// nodes have all data.
     pub(crate) fn review(&mut self, mesh: &mut Mesh, now: Time) {
-        self.observe(mesh, now);
+        self.update_processes(mesh, now);
         if !mesh.needs_replica() {
             self.is_left_out = false;
         } else if mesh.live().is_empty() {
@@ -279,7 +279,7 @@ impl Absences {
         self.assume_intact_disks(mesh);
         self.follow_cuts(mesh, now);
         self.forget(mesh, now);
-        self.cover();
+        self.cover_vouched_members();
         self.review_replaced(now);
         self.awaited = Default::default();
         self.doubted = Default::default();
@@ -291,7 +291,7 @@ impl Absences {
             .iter()
             .filter(|(_, it)| it.away.is_some() || it.was_awaited);
         for process in concerned.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.judge(mesh, process, now);
+            self.classify_absence(mesh, process, now);
         }
 
         let live = self.live().map(|it| &it.record.statement);
@@ -323,7 +323,7 @@ impl Absences {
     /// Decides whether data of the absent or just returned process `id` may be missing. If so, adds
     /// its name to `awaited`, or to `unmerged` if the data is on its way to the owners. Also adds
     /// the name to `disks` if the data is on an absent or lost disk.
-    fn judge(&mut self, mesh: &mut Mesh, id: Instance, now: Time) {
+    fn classify_absence(&mut self, mesh: &mut Mesh, id: Instance, now: Time) {
         let process = &self.processes[&id];
         let is_away = process.away.is_some();
         let record = &process.record;
@@ -387,7 +387,7 @@ impl Absences {
     }
 
     /// Updates each tracked process from `mesh`: whether it is absent, has ended, or has returned.
-    fn observe(&mut self, mesh: &Mesh, now: Time) {
+    fn update_processes(&mut self, mesh: &Mesh, now: Time) {
         let mut returned = Vec::new();
         for (id, process) in &mut self.processes {
             let state = mesh.state_of(*id);

@@ -129,9 +129,11 @@ impl Contact {
     /// Notes gossip's report about the peer. Returns whether the patterns must learn of a change.
     pub(super) fn set_standing(&mut self, standing: Standing, now: Awake) -> bool {
         let state = self.state.with_standing(standing);
-        self.change(now, |it| it.state = state)
+        self.update_state(now, |it| it.state = state)
     }
 
+    /// Applies an event of a link to or from the peer. Returns whether the barrier or the peer's
+    /// visible state has changed.
     pub(super) fn handle(&mut self, event: LinkEvent, now: Awake) -> bool {
         match event {
             LinkEvent::Up | LinkEvent::Heard => self.carried_at[Side::Dialed as usize] = now,
@@ -145,7 +147,7 @@ impl Contact {
             LinkEvent::Accepted | LinkEvent::Closed => self.end_rest(Side::Accepted, now),
             LinkEvent::Refused | LinkEvent::Heard | LinkEvent::Received => {}
         }
-        self.change(now, |contact| match event {
+        self.update_state(now, |contact| match event {
             LinkEvent::Heard => contact.heard_at = Some(now),
             LinkEvent::Received => {
                 contact.heard_at = Some(now);
@@ -160,10 +162,12 @@ impl Contact {
     }
 
     pub(super) fn check(&mut self, now: Awake) -> bool {
-        self.change(now, |_| {})
+        self.update_state(now, |_| {})
     }
 
-    fn change(&mut self, now: Awake, change: impl FnOnce(&mut Self)) -> bool {
+    /// Runs `change`, and then recomputes the health of the links. Returns whether the barrier or
+    /// the peer's visible state has changed.
+    fn update_state(&mut self, now: Awake, change: impl FnOnce(&mut Self)) -> bool {
         let before = self.state;
         let barrier = self.barrier;
         change(self);

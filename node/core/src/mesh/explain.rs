@@ -48,6 +48,7 @@ impl Mesh {
         }
     }
 
+    /// Short phrases for what is known to be wrong with a peer. Empty for this node itself.
     fn faults_of(&self, node: Instance) -> Vec<&'static str> {
         if node == self.me {
             return Vec::new();

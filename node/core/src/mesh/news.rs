@@ -56,6 +56,8 @@ impl Mesh {
         self.contacts.get(&peer).is_some_and(|it| it.is_restoring)
     }
 
+    /// Updates whether this node is up to date after it was away, and since when it has waited for
+    /// its peers' news.
     pub(super) fn review_news(&mut self, now: Time) {
         let was_awaiting = self.awaits_news();
         let is_in_ring = self.is_in_ring();

@@ -38,6 +38,7 @@ impl Mesh {
         in_ring.or(self.sites.staying)
     }
 
+    /// This node's site, and the distance to the farthest usable member of the ring.
     pub(super) fn placement(&self) -> Placement {
         let is_usable = |it: &Instance| self.is_reachable(*it) && !self.sites.has_failed(*it);
         let usable = self.ring.members().filter(is_usable);
@@ -132,6 +133,8 @@ pub(super) struct Sites {
 }
 
 impl Sites {
+    /// Reads each peer's distance and standby reason from its gossip record. Skips a record that
+    /// cannot be decoded.
     pub(super) fn of(topology: &Topology) -> Self {
         let mut sites = Self::default();
         let mut staying = None;

@@ -189,6 +189,8 @@ impl Mesh {
         });
     }
 
+    /// Recomputes whether this node is cut off from its peers, or still waits for their barrier
+    /// answers after a cut or a pause.
     pub(super) fn review(&mut self, now: Time) {
         let before = self.recovery;
         let awake = self.awake_time(now);

@@ -107,6 +107,7 @@ impl PeerState {
         self.health = health;
     }
 
+    /// Updates which of the two links are up, and whether the peer refuses connections.
     pub(super) fn handle(&mut self, event: LinkEvent) {
         match event {
             LinkEvent::Up => {

@@ -30,6 +30,7 @@ pub(crate) struct Text {
 }
 
 impl Text {
+    /// Formats an id as `node-number-checksum`, with `.attempt` unless the attempt is 0.
     pub(crate) fn of(fields: Fields) -> Self {
         let Fields {
             node,

@@ -55,7 +55,7 @@ impl AckRequests {
 
     /// Schedules a request for an ack, if messages were sent since the last request. Returns `true`
     /// if it was not scheduled before, so that the caller must wake the link to send it.
-    pub(super) fn hurry(&mut self) -> bool {
+    pub(super) fn schedule(&mut self) -> bool {
         if self.inputs == 0 || self.is_due {
             return false;
         }

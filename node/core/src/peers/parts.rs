@@ -28,7 +28,7 @@ const LIMITS: FrameLimits = FrameLimits {
 bincode::impl_borrow_decode!(Part);
 
 /// Encodes a message, and cuts it into parts of [`PART_BYTES`].
-pub(crate) fn cut(message: &Message) -> VecDeque<Part> {
+pub(crate) fn split_message(message: &Message) -> VecDeque<Part> {
     let mut parts = VecDeque::new();
     let mut body = Vec::new();
     let mut left = PART_BYTES;
@@ -121,7 +121,7 @@ mod tests {
                 Batch::received(Instance(5), vec![header], body),
                 Default::default(),
             );
-            let mut parts = cut(&message);
+            let mut parts = split_message(&message);
             assert_eq!(parts.len(), length / PART_BYTES + 1);
             let (last, mut reassembly) = (parts.pop_back().unwrap(), Reassembly::default());
             for part in parts {

@@ -51,6 +51,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    /// Creates a peer that is not a member yet, and whose gossip record is unknown.
     pub(super) fn new(instance: Instance, now: Awake) -> Self {
         Self {
             instance,
@@ -290,15 +291,15 @@ impl Peer {
 
     /// Schedules a request that the peer ack all sent messages. Returns whether the caller must
     /// wake the link to send that request.
-    pub(crate) fn hurry(&mut self) -> bool {
-        self.session.hurry()
+    pub(crate) fn request_ack(&mut self) -> bool {
+        self.session.request_ack()
     }
 
     /// Schedules a request for an ack, unless this node has asked recently. So sent messages are
     /// acked even if no more follow. Returns whether the caller must wake the link to send the
     /// request.
-    pub(crate) fn hurry_if_late(&mut self, now: Time) -> bool {
-        self.session.hurry_if_late(now)
+    pub(crate) fn request_ack_if_late(&mut self, now: Time) -> bool {
+        self.session.request_ack_if_late(now)
     }
 
     /// Removes the messages that the peer has acked, up to the sequence number `number`. Returns

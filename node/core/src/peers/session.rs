@@ -112,15 +112,15 @@ impl Session {
 
     /// Schedules a request that the peer ack all sent messages. Returns whether the caller must
     /// wake the link to send that request.
-    pub(super) fn hurry(&mut self) -> bool {
-        !self.unacked.is_empty() && self.ack_requests.hurry()
+    pub(super) fn request_ack(&mut self) -> bool {
+        !self.unacked.is_empty() && self.ack_requests.schedule()
     }
 
     /// Schedules a request for an ack, unless this node has asked recently. So sent messages are
     /// acked even if no more follow. Returns whether the caller must wake the link to send the
     /// request.
-    pub(super) fn hurry_if_late(&mut self, now: Time) -> bool {
-        self.ack_requests.is_late(now) && self.hurry()
+    pub(super) fn request_ack_if_late(&mut self, now: Time) -> bool {
+        self.ack_requests.is_late(now) && self.request_ack()
     }
 
     /// Removes the messages that the peer has acked, up to the sequence number `number`. Returns
@@ -288,7 +288,7 @@ mod tests {
         for version in 1..=2 {
             push(&mut session, version);
         }
-        assert!(session.hurry() && !session.hurry());
+        assert!(session.request_ack() && !session.request_ack());
         assert_eq!(again(&mut session), [103]);
         for version in 11..=13 {
             push(&mut session, version);

@@ -57,14 +57,14 @@ impl Sessions {
     /// so call it right after the link has taken a message.
     pub(crate) fn ask_for_ack(&mut self, peer: Instance) {
         if let Some(peer) = self.by_instance_mut(peer) {
-            peer.hurry();
+            peer.request_ack();
         }
     }
 
     /// Asks all members to ack the messages that they have received.
     pub fn ask_for_acks(&mut self, outputs: &mut VecDeque<Output>) {
         for peer in self.iter_mut() {
-            if peer.hurry() {
+            if peer.request_ack() {
                 outputs.push_back(Output::Link(peer.instance()));
             }
         }
@@ -75,7 +75,7 @@ impl Sessions {
     pub(crate) fn handle_tick(&mut self, outputs: &mut VecDeque<Output>, now: Time) {
         for peer in self.iter_mut() {
             peer.compact();
-            if peer.hurry_if_late(now) {
+            if peer.request_ack_if_late(now) {
                 outputs.push_back(Output::Link(peer.instance()));
             }
         }

@@ -99,7 +99,7 @@ impl Interest {
 
     /// Notes that all peers have acked this node's subscriptions up to `version`. Returns the
     /// subscriptions that can now be confirmed to their clients.
-    pub(crate) fn acked(&mut self, version: u64) -> Vec<Waiting> {
+    pub(crate) fn handle_acked(&mut self, version: u64) -> Vec<Waiting> {
         // Never lower the acked version. A peer that returns may have acked only an older one, but
         // subscriptions that were confirmed to clients stay confirmed.
         self.ready = self.ready.max(version);
@@ -223,10 +223,10 @@ mod tests {
         let mut interest = Interest::default();
         interest.hold(b"a", CLIENT, Time::ZERO);
         interest.hold(b"b", CLIENT, Time::ZERO);
-        let ready = interest.acked(1);
+        let ready = interest.handle_acked(1);
         assert_eq!(ready.len(), 1);
         assert!(interest.is_ready(b"a") && !interest.is_ready(b"b"));
-        assert_eq!(interest.acked(2).len(), 1);
+        assert_eq!(interest.handle_acked(2).len(), 1);
     }
 
     #[test]
@@ -236,7 +236,7 @@ mod tests {
         interest.forget_prefix(CLIENT, b"a");
         interest.release(b"a");
         interest.hold(b"a", CLIENT, Time::ZERO);
-        assert!(interest.acked(1).is_empty());
-        assert_eq!(interest.acked(3).len(), 1);
+        assert!(interest.handle_acked(1).is_empty());
+        assert_eq!(interest.handle_acked(3).len(), 1);
     }
 }

@@ -226,6 +226,8 @@ impl NamedClients {
         context.outputs.extend(links);
     }
 
+    /// Decides whether this node delivers to the client with this name, and schedules the reports
+    /// to its other nodes. Releases the name once a stopping node no longer needs it.
     fn review(&mut self, context: &mut Context, subscriptions: &mut Subscriptions, name: &[u8]) {
         let Some(named) = self.clients.get_mut(name) else {
             return;

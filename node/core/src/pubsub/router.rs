@@ -175,7 +175,7 @@ impl Router {
         slow_links::handle_tick(context, in_flight);
         if was_paused {
             members.joining.greet_again(context, subscriptions);
-            context.refresh.doubt_all();
+            context.refresh.schedule_full_reread();
         }
 
         members.joining.resume_if_due(now);
@@ -466,7 +466,7 @@ impl Router {
         }
 
         if was_full {
-            catching_up::ask(context, client, None);
+            catching_up::request_pages(context, client, None);
         }
         if taken.lacks_values {
             refresh::handle_emptied(context, client);

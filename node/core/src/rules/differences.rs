@@ -85,6 +85,8 @@ impl MeshRules {
     }
 }
 
+/// Compares the members' topic rules prefix by prefix. Skips the remaining prefixes once it has
+/// found [`MAX_LISTED`] differences.
 fn of_topics(members: &[Compared<'_>]) -> Vec<Difference> {
     let lists: Vec<&[Topic]> = members.iter().map(|it| &it.settings.topics[..]).collect();
     let mut found = Vec::new();

@@ -18,6 +18,7 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
+    /// Collects, for each flag, the prefixes of the rules that set it.
     pub(crate) fn of(rules: &[TopicRule]) -> Self {
         let prefixes = |has: fn(&TopicRule) -> bool| {
             rules

@@ -72,6 +72,8 @@ impl MeshRules {
         all
     }
 
+    /// Decodes the topic rules in a member's gossip record, and merges them with those already
+    /// known of that member. Returns `None` if the record has no rules that can be decoded.
     fn read(&self, record: &[u8]) -> Option<(MemberRules, Positions)> {
         let member = Member::decode(record).ok()?;
         let decoded = bincode::decode_from_slice::<Field, _>(member.rules(), encoding());

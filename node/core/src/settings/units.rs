@@ -35,7 +35,7 @@ const DURATION_UNITS: [(&str, u64); 5] = [
 /// Parses a size such as `1.5GiB`, `64k`, `10MB` or `4096` into bytes. Units like `GiB` and `k` are
 /// powers of 1024, and units like `MB` are powers of 1000.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    scaled(text, &SIZE_UNITS)
+    parse_with_unit(text, &SIZE_UNITS)
         .ok_or_else(|| "must be a size such as 4MiB, 64k or a number of bytes".into())
 }
 
@@ -48,7 +48,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         let unit = rest.find(char::is_alphabetic).unwrap_or(rest.len());
         let next = rest[unit..].find(|c: char| c.is_ascii_digit());
         let (part, later) = rest.split_at(next.map_or(rest.len(), |it| unit + it));
-        let millis = scaled(part, &DURATION_UNITS).ok_or(refusal)?;
+        let millis = parse_with_unit(part, &DURATION_UNITS).ok_or(refusal)?;
         sum = sum.checked_add(millis).ok_or(refusal)?;
 
         rest = later;
@@ -84,7 +84,7 @@ pub fn show_duration(duration: Duration) -> String {
 
 /// Parses a number with a unit, such as `1.5k`, and multiplies it by that unit's factor in `units`,
 /// rounding down. Units are case-insensitive. A fraction is refused if the factor is 1.
-fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
+fn parse_with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let text = text.trim();
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));

@@ -132,7 +132,7 @@ impl Connection {
 
     /// Subtracts bytes read from the local program from what this end may still send. Returns them
     /// for sending to the peer, or `None` if the connection is closed.
-    pub(super) fn spend(&mut self, bytes: Bytes) -> Option<Bytes> {
+    pub(super) fn spend_credit(&mut self, bytes: Bytes) -> Option<Bytes> {
         if self.is_closed() {
             return None;
         }
@@ -145,6 +145,8 @@ impl Connection {
         })
     }
 
+    /// Applies a message from the other end. Fails if the protocol does not allow it now, such as
+    /// data beyond the peer's credit. A closed connection ignores all messages.
     pub(super) fn receive(&mut self, message: Message) -> Result<(), &'static str> {
         match (message, &self.phase) {
             (_, Phase::Closed(_)) => {}

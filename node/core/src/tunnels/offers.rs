@@ -34,6 +34,7 @@ pub(super) fn group_of(name: &str) -> &str {
 }
 
 impl Offers {
+    /// Counts a tunnel that this node offers. The first one of its group is announced to the mesh.
     pub(super) fn add(&mut self, router: &mut Router, name: &str) {
         let group = group_of(name);
         let offer = self.0.entry(group.into()).or_insert_with(|| {

@@ -133,7 +133,7 @@ impl Fate {
 
     /// Notes that other disks have all acked data of the process, unless an operator has accepted
     /// the loss of that data. Returns whether this call has changed anything.
-    pub(super) fn cover(&mut self) -> bool {
+    pub(super) fn mark_covered(&mut self) -> bool {
         if self.is_accepted || self.is_forgotten {
             return false;
         }
@@ -150,6 +150,8 @@ impl Fate {
         }
     }
 
+    /// Merges two nodes' knowledge of one process. A fact holds if either knows it, except that the
+    /// data is not lost if the restarted node has found its disk intact.
     pub(super) fn union(self, other: Self) -> Self {
         // Merge the two reports of how the restarted node has found its disk. Any other state wins
         // over `NoDisk`, because a node that once started without its disk may later return with

@@ -69,6 +69,8 @@ impl Absences {
         self.evidence.lineage.outdated().cloned().collect()
     }
 
+    /// Warns about each member that has restarted with a new data folder after an absence that this
+    /// node has not witnessed. Ends the warnings that have expired or proved wrong.
     pub(super) fn review_replaced(&mut self, now: Time) {
         let Replaced {
             mut unseen,
@@ -127,7 +129,7 @@ mod tests {
             let mut absences = Absences::default();
             let [mut remembered, mut running] = [1, 2].map(|it| Process::of(Instance(it)));
             remembered.away = Some(Away::new(Time::ZERO, Time::ZERO));
-            remembered.record.fate.cover();
+            remembered.record.fate.mark_covered();
             running.record.statement.version = 1;
             running.record.statement.stored = Stored::New;
             absences.processes = [(Instance(1), remembered), (Instance(2), running)].into();
@@ -144,7 +146,7 @@ mod tests {
         let mut absences = Absences::default();
         let mut member = Process::of(Instance(1));
         member.away = Some(Away::new(Time::ZERO, Time::ZERO));
-        member.record.fate.cover();
+        member.record.fate.mark_covered();
         member.record.statement.version = 1;
         member.record.statement.stored = Stored::New;
         absences.processes = [(Instance(1), member)].into();

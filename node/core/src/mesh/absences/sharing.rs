@@ -53,6 +53,8 @@ impl Absences {
         (!records.is_empty()).then_some(records)
     }
 
+    /// Merges the records of processes that a peer has sent. Each comes with the age of the
+    /// process's absence, in milliseconds.
     pub(crate) fn handle_records(
         &mut self,
         mesh: &Mesh,

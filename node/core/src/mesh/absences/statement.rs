@@ -182,7 +182,7 @@ impl Absences {
 
     /// Renews this node's statement of who has its copies. `is_settled` tells whether all of this
     /// node's data has reached its owners, and has complete replicas unless this node is alone.
-    pub(crate) fn state(
+    pub(crate) fn renew_statement(
         &mut self,
         mesh: &Mesh,
         holdings: Holdings,

@@ -130,7 +130,7 @@ impl Absences {
     /// Stops waiting for an absent member if all other nodes vouch that their disks have its data.
     /// The decision is never checked again. A later check would wrongly fail, because the data of a
     /// restarted node counts as having no replica until its disk is merged.
-    pub(super) fn cover(&mut self) {
+    pub(super) fn cover_vouched_members(&mut self) {
         let covered = self
             .own
             .attested
@@ -139,7 +139,7 @@ impl Absences {
             .find(|it| self.is_vouched_by_all(it) && self.is_only_absent(it));
         for process in self.processes.values_mut().filter(|it| it.away.is_some()) {
             if covered.is_some_and(|name| name == process.record.name()) {
-                let has_changed = process.record.fate.cover();
+                let has_changed = process.record.fate.mark_covered();
                 if has_changed {
                     process.share(&mut self.changes);
                 }

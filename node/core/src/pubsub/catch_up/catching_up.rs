@@ -208,7 +208,7 @@ pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(
 /// that client. The reads start over if this node takes over before the client has received the
 /// values.
 fn stand_by(context: &mut Context, client: ClientId) {
-    context.snapshots.doubt(client);
+    context.snapshots.schedule_snapshot(client);
     let progress = context.clients.progress_mut(client);
     for prefix in progress.map_or_else(Vec::new, Progress::take_unread) {
         context.catching_up.begin(client, &prefix);
@@ -258,7 +258,7 @@ pub(crate) fn read_again(context: &mut Context, client: ClientId) {
 
 /// Reads the last values of `prefixes` again, to send a watcher a new snapshot. The watcher keeps
 /// getting newly published messages meanwhile.
-pub(super) fn repeat(context: &mut Context, client: ClientId, prefixes: &BTreeSet<Vec<u8>>) {
+pub(super) fn repeat_reads(context: &mut Context, client: ClientId, prefixes: &BTreeSet<Vec<u8>>) {
     let reading = |prefix: &Vec<u8>| Reading {
         may_have_read: true,
         is_repeated: true,
@@ -298,7 +298,7 @@ pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
     let readings = context.catching_up.clients.get_mut(&client);
     if let Some(reading) = readings.and_then(|all| all.get_mut(prefix)) {
         reading.is_ready = true;
-        ask(context, client, Some(prefix));
+        request_pages(context, client, Some(prefix));
     }
 }
 
@@ -316,7 +316,7 @@ pub(crate) fn has_room(context: &Context, client: ClientId) -> bool {
 
 /// Requests the next pages of last values for a client's subscriptions, if its queue has room.
 /// `only` restricts this to the subscription with that prefix.
-pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) {
+pub(crate) fn request_pages(context: &mut Context, client: ClientId, only: Option<&[u8]>) {
     if !has_room(context, client) {
         return;
     }
@@ -384,7 +384,7 @@ pub(crate) fn retry(context: &mut Context) {
     });
     let clients: Vec<ClientId> = clients.keys().copied().collect();
     for client in clients {
-        ask(context, client, None);
+        request_pages(context, client, None);
     }
 }
 

@@ -185,6 +185,8 @@ impl Latest {
         self.replace(name, digest, stamp);
     }
 
+    /// Records a topic's new value, or its deletion if `digest` is `None`, and returns what the
+    /// subscribers had before. Forgets the oldest topics if a new one exceeds the memory limit.
     fn replace(&mut self, topic: Name<'_>, digest: Option<Digest>, stamp: OriginStamp) -> Before {
         let partition = topic.partition;
         let name = topic.bytes;
@@ -262,6 +264,7 @@ impl Latest {
         };
     }
 
+    /// Forgets a topic's value and returns it. This does not record a deletion.
     pub(crate) fn remove(&mut self, name: &[u8]) -> Option<Value> {
         let (shared, value) = self.topics.remove_entry(name)?;
         self.topics.shrink();

@@ -274,7 +274,7 @@ impl Missed {
     /// Forgets the topics that are still noted as missed after a partition's values were resent.
     /// Such topics have expired, or are no longer subscribed to. A topic stays if a newer message
     /// of it may wait in the subscriber's queue, whose front is at position `start`.
-    pub(crate) fn settle(&mut self, partition: PartitionId, start: u64) {
+    pub(crate) fn forget_remaining(&mut self, partition: PartitionId, start: u64) {
         self.whole.remove(partition);
         let open = self
             .topics

@@ -58,9 +58,9 @@ pub(crate) struct Refresh {
     /// The subscribers that have missed last values, each with the partitions that are being read
     /// again for it.
     waiting: BTreeMap<ClientId, Waiting>,
-    /// The named clients that got their last values from another node. Each is listed with the
-    /// partitions that this node has not read since, and for which it cannot tell what the client
-    /// has.
+    /// The named clients that got their last values from another node, each with the partitions
+    /// that this node has not read since then. This node does not know which values the client has
+    /// in those partitions.
     read_elsewhere: BTreeMap<ClientId, PartitionSet>,
     /// For each owner, the request for a page of last values that it has yet to answer.
     requests: BTreeMap<Instance, Request>,
@@ -101,7 +101,7 @@ struct Request {
 impl Refresh {
     /// Makes future reads of missed last values cover a subscription to `prefix`. They all use one
     /// common prefix, which is shortened as needed.
-    pub(crate) fn include(&mut self, prefix: &[u8]) {
+    pub(crate) fn include_prefix(&mut self, prefix: &[u8]) {
         // Cut the prefix at its first space, so that whole topics are read. In a message with one
         // frame, the payload follows that space, so a longer prefix would match only some of a
         // topic's messages.
@@ -113,7 +113,7 @@ impl Refresh {
 
     /// Schedules these partitions to be read again from their owners, because this node may have
     /// missed last values in them.
-    pub(crate) fn doubt(&mut self, partitions: impl Iterator<Item = PartitionId>) {
+    pub(crate) fn schedule_reread(&mut self, partitions: impl Iterator<Item = PartitionId>) {
         if self.prefix.is_some() {
             self.unsure.extend(partitions);
         }
@@ -121,15 +121,15 @@ impl Refresh {
 
     /// Schedules all partitions to be read again from their owners, because this node may have
     /// missed any last value.
-    pub(crate) fn doubt_all(&mut self) {
-        self.doubt(PartitionSet::all().iter());
+    pub(crate) fn schedule_full_reread(&mut self) {
+        self.schedule_reread(PartitionSet::all().iter());
     }
 
     /// Notes that a named client got the last values of a subscription from another node. Schedules
     /// a read of all partitions, so that this node learns these values, too.
     pub(crate) fn note_read_elsewhere(&mut self, client: ClientId) {
         self.read_elsewhere.insert(client, PartitionSet::all());
-        self.doubt_all();
+        self.schedule_full_reread();
     }
 
     /// Forgets that a watcher got its last values from another node, because this node now sends it
@@ -160,7 +160,7 @@ impl Refresh {
     /// former owner may never have reached this node.
     pub(crate) fn handle_ring(&mut self, before: &Ring, ring: &Ring) {
         let moved = Partition::all().filter(|it| before.owner(*it) != ring.owner(*it));
-        self.doubt(moved.map(PartitionId::from));
+        self.schedule_reread(moved.map(PartitionId::from));
         self.discard_requests();
     }
 
@@ -171,7 +171,7 @@ impl Refresh {
         let name = &restored.name;
         let below = restored.current.saturating_sub(1);
         if self.latest.lower_stamp(name, restored.resend, below) {
-            self.doubt([PartitionId::of_topic(name)].into_iter());
+            self.schedule_reread([PartitionId::of_topic(name)].into_iter());
             // Ignore the answers to all open requests for pages. A page that was built before the
             // merge would bring back the high stamp that was just lowered.
             self.discard_requests();
@@ -180,7 +180,7 @@ impl Refresh {
 
     fn discard_requests(&mut self) {
         for request in std::mem::take(&mut self.requests).into_values() {
-            self.doubt(request.unsure.iter());
+            self.schedule_reread(request.unsure.iter());
         }
     }
 
@@ -190,7 +190,7 @@ impl Refresh {
     pub(crate) fn handle_session(&mut self, node: Instance, ring: &Ring) {
         self.requests.remove(&node);
         let owned = Partition::all().filter(|it| ring.owner(*it) == Some(node));
-        self.doubt(owned.map(PartitionId::from));
+        self.schedule_reread(owned.map(PartitionId::from));
     }
 }
 
@@ -205,20 +205,21 @@ pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Conte
     change(context);
     let after = have_values(context);
     if before != after {
-        narrow(context);
-        context.refresh.doubt_all();
+        recompute_prefix(context);
+        context.refresh.schedule_full_reread();
     }
 }
 
 /// Recomputes the common prefix of all subscriptions to topics with `keep`, under which missed
 /// values are read again. If no such subscription is left, forgets which values the subscribers
 /// have.
-pub(crate) fn narrow(context: &mut Context) {
+pub(crate) fn recompute_prefix(context: &mut Context) {
     let mut refresh = std::mem::take(&mut context.refresh);
     let had_subscribers = refresh.prefix.take().is_some();
     if context.orders.may_have_state(b"") {
-        let with_values = subscriptions(context).filter(|it| context.orders.may_have_state(it));
-        with_values.for_each(|it| refresh.include(it));
+        let with_values =
+            subscriptions(context).filter(|prefix| context.orders.may_have_state(prefix));
+        with_values.for_each(|prefix| refresh.include_prefix(prefix));
     }
     if had_subscribers && refresh.prefix.is_none() {
         refresh.latest.clear();
@@ -231,9 +232,9 @@ fn subscriptions(context: &Context) -> impl Iterator<Item = &[u8]> {
     context
         .clients
         .values()
-        .flat_map(|it| it.subscribed().prefixes())
+        .flat_map(|client| client.subscribed().prefixes())
         .map(Vec::as_slice)
-        .filter(|it| !is_reserved(it))
+        .filter(|prefix| !is_reserved(prefix))
 }
 
 /// Tells all nodes which partitions a merge has changed here. Also asks the owners for the last
@@ -247,7 +248,7 @@ pub(crate) fn handle_tick(context: &mut Context) {
     let refresh = &mut context.refresh;
     if refresh.retry_at <= context.now {
         let deferred = std::mem::take(&mut refresh.deferred);
-        refresh.doubt(deferred.iter());
+        refresh.schedule_reread(deferred.iter());
         refresh.retry_at = context.now + STALE_PAGE_RETRY_EVERY;
     }
 
@@ -263,9 +264,9 @@ pub(crate) fn handle_tick(context: &mut Context) {
     }
     context.refresh.waiting.retain(|id, _| behind.contains(id));
     for client in behind {
-        choose(context, client);
+        choose_partitions_to_resend(context, client);
     }
-    ask(context);
+    request_from_owners(context);
 }
 
 fn awaits_old_messages(context: &Context) -> bool {
@@ -286,8 +287,8 @@ pub(super) fn is_calm(context: &Context) -> bool {
 
 /// Requests more of the last values that a subscriber has missed, now that its queue is empty.
 pub(crate) fn handle_emptied(context: &mut Context, client: ClientId) {
-    if choose(context, client) {
-        ask(context);
+    if choose_partitions_to_resend(context, client) {
+        request_from_owners(context);
     }
 }
 
@@ -295,7 +296,7 @@ pub(crate) fn handle_emptied(context: &mut Context, client: ClientId) {
 /// They then read these partitions again for their subscribers.
 fn announce_merged(context: &mut Context) {
     let merged = std::mem::take(&mut context.refresh.merged);
-    context.refresh.doubt(merged.iter());
+    context.refresh.schedule_reread(merged.iter());
     for peer in context.peers.members_mut() {
         if peer.traffic.due.queue_merged(&merged) {
             context.outputs.push_back(Output::Link(peer.instance()));
@@ -309,7 +310,7 @@ fn announce_merged(context: &mut Context) {
 /// Chooses none unless the subscriber is consuming its queue, and has consumed the values that were
 /// resent before. So a stuck subscriber costs nothing, and a slow one gets its values at its own
 /// pace.
-fn choose(context: &mut Context, id: ClientId) -> bool {
+fn choose_partitions_to_resend(context: &mut Context, id: ClientId) -> bool {
     let must_wait = context.clients.stands_by(id);
     let Some(client) = context.clients.get_mut(id) else {
         return false;
@@ -333,7 +334,7 @@ fn choose(context: &mut Context, id: ClientId) -> bool {
 
 /// Asks the owners for the partitions in which this node or its subscribers may have missed last
 /// values. Each owner has at most one open request, which is repeated if it times out.
-fn ask(context: &mut Context) {
+fn request_from_owners(context: &mut Context) {
     let refresh = &context.refresh;
     let mut wanted = if is_calm(context) {
         refresh.unsure.clone()
@@ -360,7 +361,7 @@ fn ask(context: &mut Context) {
 
     for (owner, partitions) in owners {
         if knows_subscriptions(context, owner) {
-            request(context, owner, partitions);
+            request_page(context, owner, partitions);
         }
     }
 }
@@ -373,7 +374,10 @@ fn knows_subscriptions(context: &Context, node: Instance) -> bool {
         || peer.is_some_and(|it| it.is_member() && !it.traffic.due.has_subscriptions())
 }
 
-fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
+/// Requests the last values of `partitions` from their owner. Does nothing if no subscription needs
+/// last values, or while an earlier request to this owner has not timed out. Each repetition
+/// doubles the timeout, up to [`MAX_REFRESH_TIMEOUT`].
+fn request_page(context: &mut Context, owner: Instance, partitions: PartitionSet) {
     let refresh = &mut context.refresh;
     let now = context.now;
     let Some(prefix) = refresh.prefix.clone() else {

@@ -73,7 +73,7 @@ impl Snapshots {
 
     /// Schedules another snapshot of last values for a client, if it is a watcher. A snapshot in
     /// progress will not be reported as complete.
-    pub(crate) fn doubt(&mut self, client: ClientId) {
+    pub(crate) fn schedule_snapshot(&mut self, client: ClientId) {
         if let Some(watcher) = self.watchers.get_mut(&client) {
             watcher.phase = Phase::Due;
         }
@@ -102,7 +102,7 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
     let watchers: Vec<ClientId> = context.snapshots.watchers.keys().copied().collect();
     for client in watchers {
         if !may_complete(context, client) {
-            context.snapshots.doubt(client);
+            context.snapshots.schedule_snapshot(client);
             continue;
         }
 
@@ -116,7 +116,7 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
             if take_skipped_value(context, client) {
                 // Schedule another snapshot. Another node has delivered a value to this watcher,
                 // and this node's last snapshot may have overwritten that value with an older one.
-                context.snapshots.doubt(client);
+                context.snapshots.schedule_snapshot(client);
             } else if context.clients.is_named(client) {
                 enter(context, client, Phase::Complete);
             }
@@ -128,7 +128,7 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
                 // Begin the snapshot only if no delayed messages from silent peers are expected.
                 // While peers are silent, this node may itself be cut off and have outdated values.
                 if refresh::is_calm(context) {
-                    catching_up::repeat(context, client, &with_values);
+                    catching_up::repeat_reads(context, client, &with_values);
                 }
             } else if phase != Phase::NoRule && !context.lacks_rules {
                 enter(context, client, Phase::NoRule);
@@ -146,7 +146,7 @@ pub(crate) fn handle_ring(context: &mut Context) {
         if context.snapshots.phase(client) == Some(Phase::Complete)
             && prefixes(context, client).any(|it| context.orders.may_expire_silently(it))
         {
-            context.snapshots.doubt(client);
+            context.snapshots.schedule_snapshot(client);
         }
     }
 }
@@ -174,7 +174,7 @@ pub(super) fn handle_start(context: &mut Context, client: ClientId) {
 /// repeated later.
 pub(super) fn handle_page(context: &mut Context, client: ClientId, is_from_owner: bool) {
     if !is_from_owner || !may_complete(context, client) {
-        context.snapshots.doubt(client);
+        context.snapshots.schedule_snapshot(client);
     }
 }
 

@@ -168,7 +168,7 @@ impl PrefixIndex {
 
     #[cold]
     fn search(&mut self, key: &[u8]) -> SetId {
-        let mut ids = self.collect(key);
+        let mut ids = self.collect_subscribers(key);
         ids.sort_unstable();
         ids.dedup();
 
@@ -193,7 +193,7 @@ impl PrefixIndex {
     ///
     /// The search walks backwards from `topic` through the sorted prefixes, so it finds the longest
     /// match first. Each step shortens the part of the topic that can still match.
-    fn collect(&self, topic: &[u8]) -> Vec<u32> {
+    fn collect_subscribers(&self, topic: &[u8]) -> Vec<u32> {
         let mut found = Vec::new();
         let mut rest = Some(topic);
         while let Some(key) = rest

@@ -126,7 +126,7 @@ impl Subscriptions {
 
         if context.orders.may_have_state(prefix) {
             context.catching_up.begin(client, prefix);
-            context.refresh.include(prefix);
+            context.refresh.include_prefix(prefix);
         } else {
             // This node knows no `keep` rule for the prefix, but the owners may have learned of one
             // earlier. So if other subscribers have last values under the prefix, note them as
@@ -247,7 +247,7 @@ impl Subscriptions {
                 .unknown_interest
                 .note_ready(&context.peers, level, context.now);
         }
-        for ready in self.interest.acked(level) {
+        for ready in self.interest.handle_acked(level) {
             if !is_reserved(&ready.prefix) {
                 context.unknown_interest.note_subscriber(level, context.now);
             }
@@ -271,7 +271,7 @@ impl Subscriptions {
             {
                 *is_known = true;
             } else {
-                begin(context, ready.client, &ready.prefix);
+                start_subscription(context, ready.client, &ready.prefix);
             }
         }
     }
@@ -289,7 +289,7 @@ impl Subscriptions {
         if self.withheld.remove(&(client, prefix.to_vec())) == Some(true)
             && context.clients.subscribes(client, prefix)
         {
-            begin(context, client, prefix);
+            start_subscription(context, client, prefix);
         }
     }
 
@@ -299,6 +299,8 @@ impl Subscriptions {
         self.interest.is_ready(prefix) && !self.withheld.contains_key(&(client, prefix.to_vec()))
     }
 
+    /// Sends `$zmesh.ready` for each of a client's subscriptions that the peers know and whose last
+    /// values are not being read. Does nothing unless the client wants these notices.
     pub(crate) fn notify_ready(&self, context: &mut Context, client: ClientId) {
         let Some(state) = context.clients.get(client) else {
             return;
@@ -320,7 +322,7 @@ impl Subscriptions {
 
 /// Takes the next step for a subscription that all peers have acked. Starts to read its last values
 /// if it needs any. Otherwise, sends `$zmesh.ready` if the client wants that.
-fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
+fn start_subscription(context: &mut Context, client: ClientId, prefix: &[u8]) {
     if context.catching_up.is_reading(client, prefix) {
         catching_up::start(context, client, prefix);
     } else if context

@@ -292,7 +292,7 @@ impl NamedClient {
     /// Makes this node the one that delivers to the client. If another node may take over at the
     /// same time, this node first asks the client's other nodes who has the tenure.
     fn take_over(&mut self, context: &mut Context) {
-        context.snapshots.doubt(self.client);
+        context.snapshots.schedule_snapshot(self.client);
         if self.may_succeed_another(context) {
             catching_up::read_again(context, self.client);
         }
@@ -405,7 +405,7 @@ impl NamedClient {
                     // If the client gets snapshots of all its last values, schedule a new one. This
                     // node will skip a value that the other node has delivered, so its own
                     // deliveries are incomplete.
-                    context.snapshots.doubt(self.client);
+                    context.snapshots.schedule_snapshot(self.client);
                 }
                 reordered.extend(progress.reordered_partition(*stream, *position));
                 if !is_former || stream_id != StreamId::MARKS {
@@ -460,7 +460,7 @@ impl NamedClient {
         let other = self.others.get_mut(&node)?;
         let progress = context.clients.progress(self.client);
         let (received, reported) = match progress {
-            Some(progress) => progress.received.after(other.reported, limit),
+            Some(progress) => progress.received.changed_since(other.reported, limit),
             None => (Vec::new(), other.reported),
         };
         other.reported = reported;

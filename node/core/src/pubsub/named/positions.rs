@@ -48,7 +48,11 @@ impl Positions {
 
     /// Lists how far the client has received each stream whose entry has changed since `version` of
     /// this table, for up to `limit` streams. Also returns the version to pass next time.
-    pub(crate) fn after(&self, version: u64, limit: usize) -> (Vec<(OriginStream, Position)>, u64) {
+    pub(crate) fn changed_since(
+        &self,
+        version: u64,
+        limit: usize,
+    ) -> (Vec<(OriginStream, Position)>, u64) {
         let changes: Vec<_> = self.by_version.range(version + 1..).take(limit).collect();
         let last = match changes.last() {
             Some((last, _)) if changes.len() == limit => **last,
@@ -100,7 +104,7 @@ mod tests {
         positions.confirm(gone, position);
         positions.retain(|it| it != gone);
         assert_eq!(
-            positions.after(0, 9),
+            positions.changed_since(0, 9),
             (vec![(STREAM, position)], positions.version())
         );
     }

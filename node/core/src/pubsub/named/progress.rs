@@ -193,7 +193,7 @@ impl Progress {
 
     /// Notes that the messages last passed to [`Self::admit`] are now at position `at` of the
     /// client's queue. `first` is the position of that queue's first entry.
-    pub(crate) fn queued(&mut self, at: u64, first: Option<u64>) {
+    pub(crate) fn note_queued(&mut self, at: u64, first: Option<u64>) {
         // Stop tracking messages that have left the client's queue: a full queue may drop some.
         self.forget_before(first.unwrap_or(at));
         let latest = self.latest.map(|(stream, position)| Queued {
@@ -206,7 +206,7 @@ impl Progress {
 
     /// Notes that the report at position `gap` of the client's queue now includes the messages last
     /// passed to [`Self::admit`], which would have been at position `at`.
-    pub(crate) fn refused(&mut self, gap: u64, at: u64) {
+    pub(crate) fn note_refused(&mut self, gap: u64, at: u64) {
         if let Some((stream, position)) = self.latest {
             let end = Queued {
                 at,

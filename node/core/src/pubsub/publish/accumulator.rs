@@ -67,6 +67,7 @@ impl Accumulator {
         }
     }
 
+    /// Copies a message into the bucket of its stream.
     pub(crate) fn add(&mut self, stream: StreamId, topic: &[u8], message: &[u8], now: Time) {
         let bucket = &mut self.buckets[bucket_of(stream)];
         if bucket.entries.is_empty() {

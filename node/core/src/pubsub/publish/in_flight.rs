@@ -94,7 +94,7 @@ impl InFlight {
             last,
             receivers,
         } = ack;
-        let (record, may_move) = self.outbox.done(stream, last);
+        let (record, may_move) = self.outbox.remove_done(stream, last);
         if let Some(record) = record {
             let count = u64::from(record.header.count);
             context.stats.done_messages += count;
@@ -107,7 +107,7 @@ impl InFlight {
         }
 
         if may_move {
-            self.revise(context, stream);
+            self.review_owner(context, stream);
             self.hand_off.review_streams(context, &self.outbox);
         }
     }
@@ -290,7 +290,7 @@ impl InFlight {
             receivers,
         } = record;
         let max_bytes = context.limits.node_budget / EXEMPT_SHARE;
-        match self.outbox.reach(stream, last, max_bytes) {
+        match self.outbox.mark_reached(stream, last, max_bytes) {
             Some(record) => self.release_publisher(context, &record, receivers),
             None if !self.outbox.has(stream, last) => {}
             None if owner == context.me => self.handle_overfull(),
@@ -384,10 +384,10 @@ impl InFlight {
 
     /// The number of this node's messages in flight in `stream`, and whether new ones wait for a
     /// change of owner. `StreamId::DIRECT` stands for all topics without one order.
-    pub(crate) fn standing(&self, stream: StreamId) -> (u64, bool) {
+    pub(crate) fn stream_status(&self, stream: StreamId) -> (u64, bool) {
         match stream {
             StreamId::DIRECT => (self.direct.messages, false),
-            _ => self.outbox.standing(stream),
+            _ => self.outbox.stream_status(stream),
         }
     }
 

@@ -188,7 +188,11 @@ impl Outbox {
     /// Removes and returns the record that ends with the sequence number `last`, which its owner
     /// has reported as done. Also returns whether a pending change of the partition's owner no
     /// longer waits for any record.
-    pub(crate) fn done(&mut self, stream: StreamId, last: MessageSeq) -> (Option<Undone>, bool) {
+    pub(crate) fn remove_done(
+        &mut self,
+        stream: StreamId,
+        last: MessageSeq,
+    ) -> (Option<Undone>, bool) {
         let Some(state) = self.streams.get_mut(&stream) else {
             return (None, false);
         };
@@ -216,7 +220,7 @@ impl Outbox {
     /// Notes that only dead nodes lack a record, and exempts it from its publisher's budget.
     /// Returns the record as it was before, or `None` if it is unknown or the exempt records would
     /// exceed `max_bytes`.
-    pub(crate) fn reach(
+    pub(crate) fn mark_reached(
         &mut self,
         stream: StreamId,
         last: MessageSeq,
@@ -303,7 +307,7 @@ impl Outbox {
     /// Redirects a partition's records to the `desired` owner, once the old owner has finished its
     /// records or is `gone`. Returns the owner and the records to send to it now, in order. Adds
     /// the duration of the wait to the histogram `waited`.
-    pub(crate) fn revise(
+    pub(crate) fn redirect(
         &mut self,
         stream: StreamId,
         desired: Desired,
@@ -367,7 +371,7 @@ impl Outbox {
     /// Returns the records of last values that their owner has not reported as done in time, each
     /// with that owner, and restarts their timer. They must be resent, because the owner may have
     /// refused them in a reply that was lost.
-    pub(crate) fn late(&mut self, now: Time) -> Vec<(Instance, Undone)> {
+    pub(crate) fn poll_overdue(&mut self, now: Time) -> Vec<(Instance, Undone)> {
         let mut late = Vec::new();
         let streams = self.streams.iter_mut();
         for (_, state) in streams.filter(|(stream, _)| stream.is_values()) {
@@ -416,7 +420,7 @@ impl Outbox {
 
     /// The number of a stream's messages that the owner has not reported as done, and whether the
     /// stream waits for a change of owner.
-    pub(crate) fn standing(&self, stream: StreamId) -> (u64, bool) {
+    pub(crate) fn stream_status(&self, stream: StreamId) -> (u64, bool) {
         let Some(state) = self.streams.get(&stream) else {
             return (0, false);
         };

@@ -351,7 +351,7 @@ fn route(
     }
 
     let verdict = if flight.is_droppable {
-        slow_links::judge(context, slot, &header, chunk, ranges)
+        slow_links::choose_verdict(context, slot, &header, chunk, ranges)
     } else {
         Verdict::Wait
     };

@@ -177,10 +177,10 @@ impl Topics {
             self.topics.retain(|_, traffic| traffic.rank() > median);
         }
 
-        self.choose();
+        self.choose_listed();
     }
 
-    fn choose(&mut self) {
+    fn choose_listed(&mut self) {
         let mut all: Vec<(&[u8], &mut Traffic)> = self
             .topics
             .iter_mut()

@@ -13,7 +13,7 @@ use super::outgoing::OnAck;
 use crate::invariants::invariant;
 use crate::memory::Shrink;
 use crate::mesh::Instance;
-use crate::peers::{WHOLE_BYTES, cut};
+use crate::peers::{WHOLE_BYTES, split_message};
 use crate::pubsub::publish::budgets::RECORD_BYTES;
 use crate::pubsub::publish::flight::{Flight, Tally};
 use crate::wire::pubsub::{Gap, Message, Part, Policy};
@@ -429,7 +429,7 @@ impl Batches {
     fn take_part(&mut self) -> Option<Part> {
         let first = self.queue.front_mut()?;
         if first.parts.is_empty() && first.bytes() > WHOLE_BYTES {
-            first.parts = cut(&first.message());
+            first.parts = split_message(&first.message());
         }
         if first.parts.len() > 1 {
             first.parts.pop_front()

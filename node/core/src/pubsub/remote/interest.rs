@@ -135,7 +135,12 @@ impl PeerInterest {
     }
 
     /// Applies the changes that the peer has made to its subscriptions, here and in `index`.
-    pub(super) fn change(&mut self, slot: Slot, changes: Vec<Change>, index: &mut PrefixIndex) {
+    pub(super) fn apply_changes(
+        &mut self,
+        slot: Slot,
+        changes: Vec<Change>,
+        index: &mut PrefixIndex,
+    ) {
         if !self.is_known {
             // Ignore the changes, because the peer has not sent its full list of subscriptions yet.
             // That list will reflect them.

@@ -47,7 +47,7 @@ impl Members {
     ) {
         for alive in &topology.peers {
             let is_new = context.peers.find(alive.instance).is_none();
-            let slot = self.meet(sessions, context, in_flight, alive.instance);
+            let slot = self.get_or_add(sessions, context, in_flight, alive.instance);
             let known = sessions.get_mut(slot);
             known.handle_record(alive.record.clone());
             if is_new && self.dead.contains(&alive.instance) {
@@ -82,7 +82,7 @@ impl Members {
 
     /// Returns the index of a process in the peer table. If the process is new, adds it, begins a
     /// session to it, and greets it.
-    pub(crate) fn meet(
+    pub(crate) fn get_or_add(
         &mut self,
         sessions: &mut Sessions,
         context: &mut Context,
@@ -278,6 +278,9 @@ impl Members {
         }
     }
 
+    /// Ends a member's session if it has timed out, or if the member is dead and holds up
+    /// publishers or a drain. Exempts the messages for a stalled member from their publishers'
+    /// budgets.
     fn check_session(
         &mut self,
         sessions: &mut Sessions,

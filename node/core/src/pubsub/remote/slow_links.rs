@@ -38,6 +38,13 @@ const BACKLOGS: usize = 4;
 /// until the free room is its byte limit divided by this number.
 const FREED: usize = 8;
 
+/// A link is congested if its unacked bytes reach a publisher's budget divided by this number.
+const CONGESTED_DIVISOR: usize = 2;
+
+/// A slow link stays slow while its unacked bytes reach a publisher's budget divided by this
+/// number.
+const STILL_SLOW_DIVISOR: usize = 8;
+
 /// Identifies a publisher in the mesh: its node, and its client id at that node.
 type Publisher = (Instance, u32);
 
@@ -144,7 +151,7 @@ impl SlowLinks {
     /// Builds the report of this node's load for a peer. `with_lossy` adds this node's publishers
     /// whose sockets, such as PUB, drop messages under back-pressure. Only a peer with a slow link
     /// needs that list.
-    fn pace(&self, with_lossy: bool) -> Option<Pace> {
+    fn load_report(&self, with_lossy: bool) -> Option<Pace> {
         if self.load == ThreadLoad::Unmeasured {
             return None;
         }
@@ -213,7 +220,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     for peer in context.peers.iter_mut() {
         let instance = peer.instance();
         let reports = &mut peer.traffic.reports;
-        if let Some(pace) = context.slow_links.pace(reports.has_slow_link())
+        if let Some(pace) = context.slow_links.load_report(reports.has_slow_link())
             && reports.schedule(pace)
             && peer.is_member()
         {
@@ -222,6 +229,8 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     }
 }
 
+/// The next state of the link to a peer. A link can be slow only while the peer is alive and not
+/// busy, and unacked messages pile up.
 fn speed_of(context: &Context, slot: Slot) -> Speed {
     let Some(peer) = context.peers.get(slot) else {
         return Speed::Fast;
@@ -244,14 +253,18 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
     let budget = context.limits.connection_budget;
     match peer.traffic.speed {
         Speed::Slow(since)
-            if has_unacked(budget / 8)
+            if has_unacked(budget / STILL_SLOW_DIVISOR)
                 && peer.status().taken_at
                     >= context.mesh.awake_time(since) + SLOW_LINK_CERTAIN_AFTER =>
         {
             Speed::Certain
         }
-        Speed::Slow(_) | Speed::Certain if has_unacked(budget / 8) => peer.traffic.speed,
-        _ if context.slow_links.load != ThreadLoad::Light || !has_unacked(budget / 2) => {
+        Speed::Slow(_) | Speed::Certain if has_unacked(budget / STILL_SLOW_DIVISOR) => {
+            peer.traffic.speed
+        }
+        _ if context.slow_links.load != ThreadLoad::Light
+            || !has_unacked(budget / CONGESTED_DIVISOR) =>
+        {
             Speed::Fast
         }
         Speed::Fast => Speed::Congested,
@@ -310,7 +323,7 @@ pub(crate) fn must_not_wait(
 /// Decides whether messages from a socket such as PUB join the backlog of a peer's slow link, are
 /// dropped, or count towards their publisher's budget as usual. Follows the peer's policy for
 /// subscriber queues, which may drop older messages to make room.
-pub(crate) fn judge(
+pub(crate) fn choose_verdict(
     context: &mut Context,
     slot: Slot,
     header: &Header,

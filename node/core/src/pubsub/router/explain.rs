@@ -74,7 +74,7 @@ impl Router {
         prefixes.truncate(LISTED);
 
         let is_ordered = stream != StreamId::DIRECT;
-        let (undone_messages, moving) = self.origin.in_flight.standing(stream);
+        let (undone_messages, moving) = self.origin.in_flight.stream_status(stream);
         Explained {
             prefixes,
             groups: queues,

@@ -19,7 +19,7 @@ impl Router {
     pub fn handle_link_up(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
         let context = self.context.at(now);
         let in_flight = &mut self.origin.in_flight;
-        let slot = self.members.meet(sessions, context, in_flight, peer);
+        let slot = self.members.get_or_add(sessions, context, in_flight, peer);
         let awake = context.awake_time();
         sessions.get_mut(slot).handle_link_up(awake);
         context.peers.update(sessions, slot);
@@ -52,7 +52,7 @@ impl Router {
     pub fn handle_accepted(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
         let context = self.context.at(now);
         let in_flight = &mut self.origin.in_flight;
-        let slot = self.members.meet(sessions, context, in_flight, peer);
+        let slot = self.members.get_or_add(sessions, context, in_flight, peer);
         if context.peers.get_mut(slot).state().standing() != Standing::Unreachable {
             self.members.revive(sessions, context, in_flight, slot);
         }
@@ -225,6 +225,7 @@ impl Router {
         handled
     }
 
+    /// Passes a peer's pub/sub message to the part of the router that handles its kind.
     fn dispatch(
         &mut self,
         sessions: &mut Sessions,
@@ -249,7 +250,7 @@ impl Router {
             }
             Message::Page(page) => return self.receiver.handle_page(context, from, &page),
             Message::Gap(gap) => Receiver::handle_gap(context, &gap),
-            Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
+            Message::Merged(partitions) => context.refresh.schedule_reread(partitions.iter()),
             Message::Restored(restored) => context.refresh.handle_restored(&restored),
             Message::Done { records } => {
                 for record in records.iter() {

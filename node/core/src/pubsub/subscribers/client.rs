@@ -207,8 +207,8 @@ impl Client {
         if let Some(progress) = &mut self.progress {
             let own = queue.lanes().iter().find(|it| it.id() == lane);
             match own.and_then(|it| it.last_gap()) {
-                Some(gap) if pushed == Pushed::Refused => progress.refused(gap, queue.last()),
-                _ => progress.queued(queue.last(), queue.first()),
+                Some(gap) if pushed == Pushed::Refused => progress.note_refused(gap, queue.last()),
+                _ => progress.note_queued(queue.last(), queue.first()),
             }
             progress.compact(queue.len(), |at| queue.holds(at));
         }
@@ -387,6 +387,7 @@ impl Client {
         self.subscribed.into_sorted()
     }
 
+    /// The client's statistics as a subscriber, lane by lane, combined with those as a `publisher`.
     pub(super) fn stats(&self, rules: &Rules, publisher: Publisher) -> ClientStats {
         let lanes = self.queue.lanes().iter().map(|lane| {
             let prefix = rules.prefix(lane.id()).to_vec();

@@ -424,7 +424,7 @@ impl Clients {
 
     /// Advances the stream position of each named client among the subscribers in `set` by one
     /// message. That message is not queued, because it is a duplicate or an outdated last value.
-    pub(crate) fn skip(&mut self, set: SetId) {
+    pub(crate) fn skip_message(&mut self, set: SetId) {
         if self.has_named(set) {
             let (ids, _) = self.matcher.wanted_by(set);
             let ids = ids.to_vec();

@@ -33,7 +33,7 @@ pub(super) fn skips_late(context: &mut Context, late: Option<ValueStamp>, messag
     });
     if is_superseded {
         context.stats.superseded_messages += 1;
-        context.refresh.doubt([partition].into_iter());
+        context.refresh.schedule_reread([partition].into_iter());
     }
     is_superseded
 }

@@ -205,6 +205,8 @@ impl Queue {
         self.to_compact = self.to_compact.end..self.next;
     }
 
+    /// Takes the entry with the lowest position from all lanes, including that of resent last
+    /// values.
     pub(crate) fn pop(&mut self) -> Option<Popped> {
         let lane = match &mut self.lanes[..] {
             [only] if self.refills.len() == 0 => only,

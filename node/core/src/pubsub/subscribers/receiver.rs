@@ -145,7 +145,7 @@ impl Receiver {
         }
 
         let partitions = gap.values_in.iter().copied().filter(|it| it.is_valid());
-        context.refresh.doubt(partitions);
+        context.refresh.schedule_reread(partitions);
     }
 
     /// Passes a page of last values on to the new subscribers, or those that missed the values.
@@ -172,7 +172,7 @@ impl Receiver {
         let chunk = record.chunk;
         let stream = header.stream;
         let last = header.last();
-        let stamped = record.stamped();
+        let stamped = record.value_stamp();
         if stream != StreamId::DIRECT && !self.received.is_new_of(origin, stream, last) {
             context.stats.duplicate_records += 1;
             return Ok(());
@@ -233,6 +233,9 @@ impl Receiver {
         Ok(())
     }
 
+    /// Queues the messages in `range` of `chunk` for their subscribers. Consecutive messages for
+    /// the same subscribers share a segment. Adds to `full` the lanes for which the publisher must
+    /// pause.
     fn deliver_range(
         &mut self,
         context: &mut Context,
@@ -291,13 +294,13 @@ impl Receiver {
                     if let Some(segment) = segment
                         && !skips_late(context, late, &segment.bytes)
                     {
-                        full.extend(put(context, set, muted, stamped, segment));
+                        full.extend(queue_for_subscribers(context, set, muted, stamped, segment));
                     } else {
-                        context.clients.skip(set);
+                        context.clients.skip_message(set);
                     }
                 }
                 None if skips_late(context, late, &chunk[span.clone()]) => {
-                    context.clients.skip(set)
+                    context.clients.skip_message(set)
                 }
                 None => {
                     self.local_run = Some(LocalRun {
@@ -323,11 +326,13 @@ impl Receiver {
         stamped: Option<ValueStamp>,
         is_resent: bool,
     ) -> Option<Segment> {
-        let segment = self.unmark(context, key, message);
+        let segment = self.deduplicate(context, key, message);
         if segment.is_none() && !is_resent {
             // Read the partition's last values again: the owner has stored this skipped duplicate
             // as a new value, so the subscribers' value may now differ.
-            context.refresh.doubt(stamped.iter().map(|it| it.partition));
+            context
+                .refresh
+                .schedule_reread(stamped.iter().map(|it| it.partition));
         }
 
         let segment = segment?;
@@ -339,7 +344,7 @@ impl Receiver {
     }
 
     /// Strips the idempotency key from a message. Returns `None` if that key was seen before.
-    fn unmark(&mut self, context: &mut Context, key: u128, message: &[u8]) -> Option<Segment> {
+    fn deduplicate(&mut self, context: &mut Context, key: u128, message: &[u8]) -> Option<Segment> {
         if !self.delivered.is_new(key, context.now) {
             context.stats.duplicate_records += 1;
             return None;
@@ -360,7 +365,7 @@ impl Receiver {
             bytes: extract(chunk, run.range),
             messages: run.messages,
         };
-        put(context, run.set, self.muted, run.stamped, segment)
+        queue_for_subscribers(context, run.set, self.muted, run.stamped, segment)
     }
 
     /// Queues the messages from the read buffer `chunk` that were still being collected into a
@@ -392,7 +397,7 @@ impl Receiver {
             self.received.expire(is_here, context.now);
             context.clients.forget_old(is_here);
             context.gates.expire(context.now);
-            refresh::narrow(context);
+            refresh::recompute_prefix(context);
             sessions.expire(|it| self.received.remembers(it));
             context.peers.update_all(sessions);
         }
@@ -445,7 +450,7 @@ impl Receiver {
 }
 
 impl Routed<'_> {
-    fn stamped(&self) -> Option<ValueStamp> {
+    fn value_stamp(&self) -> Option<ValueStamp> {
         let is_of_uplink = ClientId(self.header.connection()).is_internal();
         let time = self.stamp.unwrap_or(Stamp::ZERO);
         let origin = (!is_of_uplink).then_some(self.origin);
@@ -458,7 +463,7 @@ impl Routed<'_> {
 
 /// Queues a segment for the subscribers in `set`, except the client `muted`. Returns the full lanes
 /// with the policy `block`, for which the publisher must pause.
-fn put(
+fn queue_for_subscribers(
     context: &mut Context,
     set: SetId,
     muted: Option<u32>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use zmesh_partition::Partition;
 
-use super::{ask, has_read_other, may_be_ahead};
+use super::{has_read_other, may_be_ahead, request_pages};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance, Ring};
 use crate::names::deletes;
@@ -71,6 +71,8 @@ pub(crate) fn handle_page(
     take_page(context, received, from, page, stale)
 }
 
+/// Handles a page of last values for a client's subscription. Ignores a page that no open read has
+/// asked for. `stale` has the partitions in which the page is known to be outdated.
 fn take_page(
     context: &mut Context,
     received: &mut Received,
@@ -89,14 +91,14 @@ fn take_page(
         return Ok(());
     };
     if page.is_warning() {
-        context.snapshots.doubt(client);
+        context.snapshots.schedule_snapshot(client);
         return Ok(());
     }
     if reading.is_repeated && !is_valid {
         // End the watcher's repeated snapshot, which can no longer become complete, and schedule
         // another. Discard the page, because the watcher may already have newer values.
-        context.snapshots.doubt(client);
-        finish(context, client, &prefix, true);
+        context.snapshots.schedule_snapshot(client);
+        finish_read(context, client, &prefix, true);
         return Ok(());
     }
 
@@ -126,15 +128,15 @@ fn take_page(
     // The sender may be a former owner that does not know of its successor's newer values.
     let moved = read.and(&foreign);
     snapshots::handle_page(context, client, moved.is_empty());
-    context.refresh.doubt(moved.iter());
+    context.refresh.schedule_reread(moved.iter());
 
     let numbered = read.and(&page.numbers().map(|it| it.partition).collect());
     numbered.iter().for_each(|it| received.include(&heard, it));
-    cover(context, client, page, &read);
+    mark_covered(context, client, page, &read);
     if is_complete {
-        finish(context, client, &prefix, is_repeated)
+        finish_read(context, client, &prefix, is_repeated)
     } else {
-        ask(context, client, Some(&prefix))
+        request_pages(context, client, Some(&prefix))
     }
     Ok(())
 }
@@ -181,7 +183,7 @@ fn deliver_page(
 
 /// Notes that a named client needs none of the published messages that a page of last values
 /// already includes. Applies only to the partitions in `read`.
-fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionSet) {
+fn mark_covered(context: &mut Context, client: ClientId, page: &Page, read: &PartitionSet) {
     // Note nothing if this node is stopping and has removed its subscriptions. It then no longer
     // gets the messages for the client's other prefixes, so it must not tell other nodes that the
     // client has received them.
@@ -199,7 +201,7 @@ fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionS
 /// Ends the read of last values for a subscription. After a first read, sends `$zmesh.ready` if the
 /// client wants it. Also ends a watcher's snapshot, unless its other subscriptions are still being
 /// read.
-fn finish(context: &mut Context, client: ClientId, prefix: &[u8], is_repeated: bool) {
+fn finish_read(context: &mut Context, client: ClientId, prefix: &[u8], is_repeated: bool) {
     context.catching_up.end(client, prefix);
     if !is_repeated && let Some(state) = context.clients.get_mut(client) {
         state.note_read(prefix);

@@ -11,7 +11,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, FrameLimits, Span};
 
-use super::{READ_AHEAD_BYTES, ask, choose, is_calm, lost};
+use super::{READ_AHEAD_BYTES, choose_partitions_to_resend, is_calm, lost, request_from_owners};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance};
 use crate::names::{deletes, name_of};
@@ -119,6 +119,7 @@ impl PageTopics {
         self
     }
 
+    /// The topics in order, each with its consecutive messages and its stamp.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Topic<'_>> {
         let name = |span: &Span| name_of(span, &self.chunk);
         let topics = self.spans.chunk_by(move |a, b| name(a) == name(b));
@@ -249,7 +250,7 @@ pub(crate) fn handle_page(
 
     let read = page.partitions.and(&request.partitions);
     let unread = request.unsure.iter().filter(|it| !read.contains(*it));
-    context.refresh.doubt(unread);
+    context.refresh.schedule_reread(unread);
     context.clients.matcher.trim();
 
     let heard = Heard::of(page);
@@ -282,13 +283,13 @@ pub(crate) fn handle_page(
         !unknown.is_empty()
     });
     for client in pass.served {
-        choose(context, client);
+        choose_partitions_to_resend(context, client);
     }
 
     // Send the next requests at once only if this page covered a requested partition. If it covered
     // none, the same request would only return the same page.
     if !read.is_empty() {
-        ask(context);
+        request_from_owners(context);
     }
     Ok(())
 }
@@ -341,7 +342,7 @@ impl Pass {
                 continue;
             }
             let whole = |it: ClientId| is_current && waiting.binary_search(&it).is_ok();
-            refill(context, &topic, &clients, whole);
+            queue_missed(context, &topic, &clients, whole);
         }
 
         for name in evicted {
@@ -362,7 +363,7 @@ impl Pass {
         for id in waiting {
             if let Some(client) = context.clients.get_mut(id) {
                 let start = client.queue().start();
-                client.missed_mut().settle(partition, start);
+                client.missed_mut().forget_remaining(partition, start);
                 self.served.insert(id);
             }
         }
@@ -469,7 +470,7 @@ pub(super) fn pass_on(
 /// Queues for each of `clients` the messages of a topic that it has missed. For some clients, it is
 /// unknown which topics of the partition they have missed. Such a client gets the topic's newest
 /// message if `takes_whole` returns `true` for it.
-fn refill(
+fn queue_missed(
     context: &mut Context,
     topic: &Topic<'_>,
     clients: &[ClientId],

@@ -23,7 +23,7 @@ fn segment(messages: u32) -> Segment {
 fn push(progress: &mut Progress, at: u64, last: u64, messages: u64) -> bool {
     let is_new = progress.admit(Some((STREAM, MessageSeq::new(last))), messages);
     if is_new {
-        progress.queued(at, Some(0));
+        progress.note_queued(at, Some(0));
     }
     is_new
 }
@@ -43,9 +43,15 @@ fn the_rest_of_a_record_is_sent_if_another_node_has_sent_its_beginning() {
     assert!(!progress.is_received(1));
     assert_eq!(progress.send(1, 2, segment(3), NOW), segment(1));
     progress.handle_acked(1, NOW);
-    assert_eq!(progress.received.after(0, 9).0, [(STREAM, position(4))]);
+    assert_eq!(
+        progress.received.changed_since(0, 9).0,
+        [(STREAM, position(4))]
+    );
     progress.handle_acked(2, NOW);
-    assert_eq!(progress.received.after(0, 9).0, [(STREAM, position(5))]);
+    assert_eq!(
+        progress.received.changed_since(0, 9).0,
+        [(STREAM, position(5))]
+    );
     assert!(!push(&mut progress, 2, 9, 0) && push(&mut progress, 2, 10, 1));
 }
 
@@ -155,9 +161,9 @@ fn a_report_of_drops_does_not_confirm_the_entries_of_other_lanes() {
         for at in 0..3 {
             progress.admit(Some((STREAM, MessageSeq::new(at + 1))), 1);
             match at {
-                1 if is_report => progress.refused(at, at),
-                1 => progress.queued(at, Some(0)),
-                _ => progress.refused(0, at),
+                1 if is_report => progress.note_refused(at, at),
+                1 => progress.note_queued(at, Some(0)),
+                _ => progress.note_refused(0, at),
             }
         }
         progress.send(0, 1, segment(1), NOW);

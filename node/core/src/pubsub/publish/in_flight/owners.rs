@@ -39,14 +39,16 @@ impl InFlight {
         self.ring_version += 1;
         self.hand_off.end_if_due(context);
         for stream in self.outbox.active() {
-            self.revise(context, stream);
+            self.review_owner(context, stream);
         }
-        self.due.extend(self.outbox.late(context.now));
+        self.due.extend(self.outbox.poll_overdue(context.now));
         self.hand_off.review_streams(context, &self.outbox);
         self.hand_off.wake_links(context);
     }
 
-    pub(super) fn revise(&mut self, context: &mut Context, stream: StreamId) {
+    /// Moves a stream to the owner that it should have, if its former owner has finished or is
+    /// gone. Schedules the records that must then be sent.
+    pub(super) fn review_owner(&mut self, context: &mut Context, stream: StreamId) {
         let desired = desired(context, &self.hand_off, stream);
         let me = context.me;
         let now = context.now;
@@ -62,7 +64,7 @@ impl InFlight {
         let waited = &mut context.stats.move_times;
         let moved = self
             .outbox
-            .revise(stream, desired, self.ring_version, gone, now, waited);
+            .redirect(stream, desired, self.ring_version, gone, now, waited);
         if let Some((target, records)) = moved {
             self.due
                 .extend(records.into_iter().map(|record| (target, record)));
@@ -95,7 +97,7 @@ impl InFlight {
     pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, stream: StreamId) {
         self.outbox.refuse(stream, context.now);
         if self.outbox.target(stream) != Some(context.owner_of(stream.partition())) {
-            self.revise(context, stream);
+            self.review_owner(context, stream);
         }
     }
 }

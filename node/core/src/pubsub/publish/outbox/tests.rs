@@ -31,7 +31,7 @@ fn revise(
     gone: bool,
 ) -> Option<(Instance, Vec<Undone>)> {
     let mut waited = Times::default();
-    outbox.revise(
+    outbox.redirect(
         StreamId::new(9),
         open(desired),
         version,
@@ -71,7 +71,7 @@ fn records_are_exempt_as_long_as_there_is_room() {
         [(ClientId(1), 2); 2]
     );
     assert_eq!(outbox.exempt(later, 2 * cost, |_, _| true), []);
-    let (done, _) = outbox.done(StreamId::new(9), MessageSeq::new(2));
+    let (done, _) = outbox.remove_done(StreamId::new(9), MessageSeq::new(2));
     assert!(done.is_some_and(|record| record.exempt));
     assert_eq!(
         outbox.exempt(later, 2 * cost, |_, _| true),
@@ -85,7 +85,7 @@ fn a_stream_moves_only_when_the_old_owner_has_finished() {
     add(&mut outbox, A);
     assert!(revise(&mut outbox, B, 2, false).is_none());
     assert_eq!(add(&mut outbox, B).to, None);
-    let (freed, free) = outbox.done(StreamId::new(9), MessageSeq::new(2));
+    let (freed, free) = outbox.remove_done(StreamId::new(9), MessageSeq::new(2));
     assert_eq!((freed.is_some(), free), (true, true));
     assert_eq!(firsts(revise(&mut outbox, B, 2, false)), (B, vec![3]));
     assert_eq!(add(&mut outbox, B).to, Some(B));
@@ -96,18 +96,18 @@ fn a_stream_that_moves_reports_how_long_it_waited() {
     let (mut outbox, mut waited) = (Outbox::default(), Times::default());
     let at = Time::from_secs;
     add(&mut outbox, A);
-    outbox.revise(StreamId::new(9), open(B), 2, |_| false, at(1), &mut waited);
+    outbox.redirect(StreamId::new(9), open(B), 2, |_| false, at(1), &mut waited);
     add(&mut outbox, B);
-    outbox.revise(StreamId::new(9), open(B), 3, |_| false, at(2), &mut waited);
+    outbox.redirect(StreamId::new(9), open(B), 3, |_| false, at(2), &mut waited);
     assert_eq!(waited, Times::default(), "it waits still");
-    outbox.done(StreamId::new(9), MessageSeq::new(2));
-    outbox.revise(StreamId::new(9), open(B), 3, |_| false, at(4), &mut waited);
+    outbox.remove_done(StreamId::new(9), MessageSeq::new(2));
+    outbox.redirect(StreamId::new(9), open(B), 3, |_| false, at(4), &mut waited);
     assert_eq!(waited.sum(), at(3));
     assert_eq!(waited.counts().iter().sum::<u64>(), 1);
     // Finish the last record, and change the owner again. With no records left, the change is
     // immediate, and must add nothing to the waiting time.
-    outbox.done(StreamId::new(9), MessageSeq::new(4));
-    outbox.revise(StreamId::new(9), open(A), 4, |_| false, at(9), &mut waited);
+    outbox.remove_done(StreamId::new(9), MessageSeq::new(4));
+    outbox.redirect(StreamId::new(9), open(A), 4, |_| false, at(9), &mut waited);
     assert_eq!(waited.sum(), at(3));
 }
 
@@ -126,7 +126,7 @@ fn unfinished_records_go_to_the_successor_of_a_dead_owner_in_order() {
     let mut outbox = Outbox::default();
     add(&mut outbox, A);
     add(&mut outbox, A);
-    outbox.done(StreamId::new(9), MessageSeq::new(2));
+    outbox.remove_done(StreamId::new(9), MessageSeq::new(2));
     assert_eq!(firsts(revise(&mut outbox, B, 2, true)), (B, vec![3]));
     assert_eq!(outbox.assigned_to(A).len(), 0);
     assert_eq!(outbox.assigned_to(B).len(), 1);

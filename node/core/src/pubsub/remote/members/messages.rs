@@ -109,7 +109,9 @@ impl Members {
                 if changes.iter().any(|(is_added, _)| *is_added) {
                     traffic.published_before = published(&context.stats);
                 }
-                traffic.interest.change(slot, changes, &mut context.nodes);
+                traffic
+                    .interest
+                    .apply_changes(slot, changes, &mut context.nodes);
             }
             Message::Missed { ago_ms } => {
                 let since = context
@@ -169,7 +171,7 @@ impl Members {
                 continue;
             }
 
-            let slot = self.meet(sessions, context, in_flight, instance);
+            let slot = self.get_or_add(sessions, context, in_flight, instance);
             let peer = sessions.get_mut(slot);
             let record = Bytes::from(member.record);
             peer.handle_record(record.clone());
