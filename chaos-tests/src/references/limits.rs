@@ -128,7 +128,7 @@ fn computed(sources: &Sources) -> Result<BTreeMap<&'static str, u64>> {
     let exempt = of("node-budget")? / of("core::pubsub::context::EXEMPT_SHARE")?;
     let deletions = of("kept-size")? / of("core::values::store::forgetting::HISTORY_SHARE")?;
     let id_rate =
-        of("core::copies::keys::MOST_KEYS")? * 1000 / of("core::copies::timers::KEY_LIFETIME")?;
+        of("core::copies::keys::MAX_KEYS")? * 1000 / of("core::copies::timers::KEY_LIFETIME")?;
     let derived = [
         ("round_trip", SUPPORTED_ROUND_TRIP_MS),
         ("worker_silence", worker_silence),

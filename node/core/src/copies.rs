@@ -10,7 +10,7 @@ mod sync_waiters;
 mod timers;
 
 pub(crate) use self::ids::{Ids, STAND_IN};
-pub(crate) use self::keys::{KeyCursor, KeyOrder, MOST_KEYS};
+pub(crate) use self::keys::{KeyCursor, KeyOrder, MAX_KEYS};
 pub use self::moving::{Amount, Moving};
 pub(crate) use self::parking::Parking;
 pub(crate) use self::sync_waiters::SyncWaiters;

@@ -10,7 +10,7 @@ use crate::text;
 
 /// A part collects at most this many lines until the driver takes them. One change of the ring can
 /// move thousands of queues.
-const MOST_LINES: usize = 4096;
+const MAX_LINES: usize = 4096;
 
 /// The lines of one part of the core that the driver has not taken yet.
 ///
@@ -66,7 +66,7 @@ impl Decisions {
         if !self.is_enabled {
             return;
         }
-        if self.lines.len() < MOST_LINES {
+        if self.lines.len() < MAX_LINES {
             self.lines.push_back(line())
         } else {
             self.omitted += 1
@@ -109,12 +109,12 @@ mod tests {
     fn lines_beyond_the_limit_are_counted() {
         let mut decisions = Decisions::default();
         decisions.set_enabled(true);
-        for _ in 0..MOST_LINES + 7 {
+        for _ in 0..MAX_LINES + 7 {
             decisions.note_queue(b"a\nb", || "moves".into());
         }
 
         let lines = Vec::from_iter(std::iter::from_fn(|| decisions.take()));
         assert_eq!(lines[0], r#"queue "a\x0ab": moves"#);
-        assert_eq!(lines[MOST_LINES..], ["log: 7 more decisions are left out"]);
+        assert_eq!(lines[MAX_LINES..], ["log: 7 more decisions are left out"]);
     }
 }

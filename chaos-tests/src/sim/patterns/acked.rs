@@ -16,7 +16,7 @@ use crate::sim::tags::Tag;
 use crate::sim::world::World;
 
 /// Maximum number of unanswered messages of a publisher.
-const MOST_OPEN: usize = 50;
+const MAX_OPEN: usize = 50;
 
 /// After this time, a publisher gives up an unacked message, because nodes soon forget who has
 /// received it.
@@ -197,7 +197,7 @@ impl Program for AckedPublisher {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let may_publish = !self.paused && !self.quiet && self.open.len() < MOST_OPEN;
+        let may_publish = !self.paused && !self.quiet && self.open.len() < MAX_OPEN;
         let next = may_publish.then_some(self.next_at);
         let again = (!self.open.is_empty() && !self.moves).then_some(self.patient_until);
         [next, again, self.read_at].into_iter().flatten().min()

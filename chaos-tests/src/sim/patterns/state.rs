@@ -26,7 +26,7 @@ const STATES: usize = 24;
 const GIVE_UP: Time = Duration::from_secs(30);
 
 /// Maximum number of unacked writes of a publisher.
-const MOST_OPEN: usize = 10;
+const MAX_OPEN: usize = 10;
 
 /// Mean time between two gets of a reader.
 const GET_EVERY: Time = Duration::from_secs(2);
@@ -212,7 +212,7 @@ impl Program for Writer {
         }
         if !self.quiet && self.next_at <= node.now {
             self.next_at = node.now + node.outside.dice.wait(self.plan.every);
-            if self.open.len() < MOST_OPEN && node.core.may_read(node.client) {
+            if self.open.len() < MAX_OPEN && node.core.may_read(node.client) {
                 self.write(node);
             }
         }

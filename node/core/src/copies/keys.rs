@@ -9,7 +9,7 @@ use crate::mesh::Time;
 
 /// How many idempotency keys a node remembers at most. The limit applies separately to the keys of
 /// tasks, of last values, and of messages delivered to subscribers.
-pub(crate) const MOST_KEYS: usize = 1_000_000;
+pub(crate) const MAX_KEYS: usize = 1_000_000;
 
 /// Idempotency keys in the order in which they expire, oldest first.
 ///

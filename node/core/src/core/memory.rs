@@ -1,13 +1,13 @@
 //! Keeps the tables without a setting within their budgets, and reports their memory.
 
 use super::Core;
-use crate::copies::MOST_KEYS;
+use crate::copies::MAX_KEYS;
 use crate::memory::{Budgets, KEY_BYTES, Usage};
 use crate::mesh::Time;
 use crate::output::Output;
 
 /// Tasks, values and delivered messages each have a limit on their number of keys.
-const MOST_KEY_BYTES: usize = 3 * MOST_KEYS * KEY_BYTES;
+const MAX_KEY_BYTES: usize = 3 * MAX_KEYS * KEY_BYTES;
 
 impl Core {
     /// The memory of the tables whose budgets no setting names.
@@ -19,7 +19,7 @@ impl Core {
         let partitions = values.partition_bytes();
         let key_budget = budgets.key_bytes(self.queues().held_bytes());
         let mut tables = vec![
-            Usage::new("keys", keys, key_budget.min(MOST_KEY_BYTES)),
+            Usage::new("keys", keys, key_budget.min(MAX_KEY_BYTES)),
             Usage::new("tombstones", tombstones.bytes, tombstones.budget),
             Usage::new("partitions", partitions, budgets.partition_bytes()),
         ];

@@ -14,7 +14,7 @@ use crate::mesh::{Instance, Time};
 
 /// After this many failed handshakes on the direct route to a peer, relays are preferred. It allows
 /// one try with the encryption key and one without.
-const MOST_FAILED_HANDSHAKES: u8 = 2;
+const MAX_FAILED_HANDSHAKES: u8 = 2;
 
 #[derive(Clone, Copy, Debug)]
 struct Link {
@@ -305,7 +305,7 @@ impl Dial {
     }
 
     fn prefers_relays(&self) -> bool {
-        self.link.is_none() && self.failed_handshakes >= MOST_FAILED_HANDSHAKES
+        self.link.is_none() && self.failed_handshakes >= MAX_FAILED_HANDSHAKES
     }
 
     /// Notes a failed connection to the peer. A refusal or reset on the direct route is reported to

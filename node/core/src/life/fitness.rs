@@ -21,7 +21,7 @@ pub(super) const DEAF: &str = "deaf";
 
 /// A node counts at most this many recoveries from failures or absences. That limits how long it
 /// waits to own data again after flapping.
-const MOST_RETURNS: u8 = 4;
+const MAX_RETURNS: u8 = 4;
 
 /// The evidence from [`Dialing`](crate::dialing::Dialing) about this node's connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Fitness {
     /// Starts this node's count of recoveries from failures at `returns`, which is carried over
     /// from its previous process. So a crash loop counts as flapping.
     pub(super) fn inherit(&mut self, returns: u8, now: Time) {
-        self.returns = returns.min(MOST_RETURNS);
+        self.returns = returns.min(MAX_RETURNS);
         self.working_since = now;
         self.is_waiting = true;
     }
@@ -189,7 +189,7 @@ impl Fitness {
             let counts_as_flapping = std::mem::take(&mut self.has_uncounted_failure)
                 || mesh.suspected_at() >= Some(first);
             if counts_as_flapping {
-                self.returns = MOST_RETURNS.min(self.returns + 1);
+                self.returns = MAX_RETURNS.min(self.returns + 1);
                 self.is_waiting = true;
             }
             if counts_as_flapping || now >= last + SUSPICION_ARRIVES_WITHIN {

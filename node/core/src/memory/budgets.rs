@@ -7,27 +7,27 @@ pub(crate) const KEY_BYTES: usize = 150;
 pub(crate) const RANGE_BYTES: usize = 32;
 
 /// How many ranges of finished task ids a node keeps at most, over all its copies of queues.
-const MOST_RANGES: usize = 1_000_000;
+const MAX_RANGES: usize = 1_000_000;
 
 /// The most bytes of pages that wait for a node's followers to read them.
-const MOST_PAGE_BYTES: usize = 256 << 20;
+const MAX_PAGE_BYTES: usize = 256 << 20;
 
 /// The most bytes of replies and values that wait for a node's clients to read them.
-const MOST_REPLY_BYTES: usize = 2 << 30;
+const MAX_REPLY_BYTES: usize = 2 << 30;
 
 /// The bounds of the budget for the state of partitions. The least has room for all of them, each
 /// with a few origins.
-const LEAST_PARTITION_BYTES: usize = 24 << 20;
-const MOST_PARTITION_BYTES: usize = 256 << 20;
+const MIN_PARTITION_BYTES: usize = 24 << 20;
+const MAX_PARTITION_BYTES: usize = 256 << 20;
 
 /// The most bytes of the prefixes that a node's clients subscribe to.
 const MOST_PREFIX_BYTES: usize = 64 << 20;
 
 /// The most bytes of messages that a node holds back for subscriptions that are moving to it.
-const MOST_MOVING_BYTES: usize = 256 << 20;
+const MAX_MOVING_BYTES: usize = 256 << 20;
 
 /// The most bytes of acked messages that a starting node keeps for groups that it may not know.
-const MOST_REPLAY_BYTES: usize = 32 << 20;
+const MAX_REPLAY_BYTES: usize = 32 << 20;
 
 /// The fraction of the memory limit for each table.
 const KEYS_FRACTION: usize = 4;
@@ -93,7 +93,7 @@ impl Budgets {
     }
 
     pub(crate) fn ranges(self) -> usize {
-        MOST_RANGES.min(self.part(RANGES_FRACTION) / RANGE_BYTES)
+        MAX_RANGES.min(self.part(RANGES_FRACTION) / RANGE_BYTES)
     }
 
     /// The part of [`Self::ranges`] for the commands of which a node is a witness.
@@ -108,16 +108,16 @@ impl Budgets {
     }
 
     pub(crate) fn page_bytes(self) -> usize {
-        MOST_PAGE_BYTES.min(self.part(PAGES_FRACTION))
+        MAX_PAGE_BYTES.min(self.part(PAGES_FRACTION))
     }
 
     pub(crate) fn reply_bytes(self) -> usize {
-        MOST_REPLY_BYTES.min(self.part(REPLIES_FRACTION))
+        MAX_REPLY_BYTES.min(self.part(REPLIES_FRACTION))
     }
 
     pub(crate) fn partition_bytes(self) -> usize {
         let bytes = self.part(PARTITIONS_FRACTION);
-        bytes.clamp(LEAST_PARTITION_BYTES, MOST_PARTITION_BYTES)
+        bytes.clamp(MIN_PARTITION_BYTES, MAX_PARTITION_BYTES)
     }
 
     pub(crate) fn prefix_bytes(self) -> usize {
@@ -125,11 +125,11 @@ impl Budgets {
     }
 
     pub(crate) fn moving_bytes(self) -> usize {
-        MOST_MOVING_BYTES.min(self.part(MOVING_FRACTION))
+        MAX_MOVING_BYTES.min(self.part(MOVING_FRACTION))
     }
 
     pub(crate) fn replay_bytes(self) -> usize {
-        MOST_REPLAY_BYTES.min(self.part(REPLAY_FRACTION))
+        MAX_REPLAY_BYTES.min(self.part(REPLAY_FRACTION))
     }
 
     /// The bytes that a replay passes to all its groups together. They fit into the budget for the

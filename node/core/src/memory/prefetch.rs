@@ -7,13 +7,13 @@
 const CACHE_LINE_BYTES: usize = 64;
 
 /// Only this much of a value is requested. The processor detects longer reads by itself.
-const MOST_BYTES: usize = 1024;
+const MAX_BYTES: usize = 1024;
 
 /// Hints that `value` will be used soon. Does not follow pointers, and has no effect on results.
 #[inline]
 pub(crate) fn prefetch<T: ?Sized>(value: &T) {
     let start = std::ptr::from_ref(value).cast::<i8>();
-    let end = start.wrapping_add(size_of_val(value).min(MOST_BYTES));
+    let end = start.wrapping_add(size_of_val(value).min(MAX_BYTES));
     let mut line = start.wrapping_sub(start.addr() % CACHE_LINE_BYTES);
     while line < end {
         prefetch_line(line);

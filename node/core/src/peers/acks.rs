@@ -10,7 +10,7 @@ use crate::mesh::Time;
 /// A node asks a peer for an ack at the latest when this many inputs of the core have produced
 /// messages for that peer. The messages of each input can keep a read buffer allocated until they
 /// are acked.
-const MOST_INPUTS: u32 = 32;
+const MAX_INPUTS: u32 = 32;
 
 /// How soon this node must ack the messages that it has received from a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +45,7 @@ impl AckRequests {
         if is_next_input || self.inputs == 0 {
             self.inputs += 1;
         }
-        self.is_due |= is_awaited || self.inputs >= MOST_INPUTS || self.is_late(now);
+        self.is_due |= is_awaited || self.inputs >= MAX_INPUTS || self.is_late(now);
     }
 
     /// Whether the last request for an ack is at least [`ASK_FOR_ACK_EVERY`] ago.

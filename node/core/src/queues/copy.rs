@@ -33,7 +33,7 @@ pub(super) use self::store::Store;
 pub(super) use self::task::{Entered, OVERHEAD_BYTES, State, Task};
 pub(super) use self::topics::{Bucket, Lane, Topics, topic_of};
 use super::context::Context;
-use crate::copies::MOST_KEYS;
+use crate::copies::MAX_KEYS;
 use crate::memory::{KEY_BYTES, RANGE_BYTES};
 use crate::mesh::Time;
 use crate::wire::queues::{Change, MessageId, Note, Piece, ReportedTask, Standing, TaskId};
@@ -297,7 +297,7 @@ pub(super) fn forget_old(
         max_ranges.saturating_sub(context.witnessed.ranges()),
     );
     let keys = copies.iter().map(|(_, copy)| copy.messages.len());
-    let keys = fair_share(keys, MOST_KEYS);
+    let keys = fair_share(keys, MAX_KEYS);
     for (queue, copy) in copies {
         if let Some(excess @ 1..) = copy.finished.len().checked_sub(ranges) {
             context.note_forgotten(queue, copy.finished.forget_oldest(excess, now));
@@ -352,7 +352,7 @@ mod tests {
         let sizes = copies
             .each_ref()
             .map(|it| (it.finished.len(), it.deduplication.len()));
-        assert_eq!(sizes, [(10, 10), (max_ranges - 10, MOST_KEYS - 10)]);
+        assert_eq!(sizes, [(10, 10), (max_ranges - 10, MAX_KEYS - 10)]);
         assert!(!copies[1].has_message(10) && copies[1].has_message(11));
     }
 }

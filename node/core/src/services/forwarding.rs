@@ -171,11 +171,11 @@ impl Services {
     /// that name, and fail if there is none. This holds until the next call of
     /// [`Services::lift_get_restrictions`].
     pub(crate) fn restrict_get(&mut self, prefix: Bytes) {
-        self.gets.doubted.insert(prefix);
+        self.gets.restricted.insert(prefix);
     }
 
     pub(crate) fn lift_get_restrictions(&mut self) {
-        self.gets.doubted.clear();
+        self.gets.restricted.clear();
     }
 
     /// Answers the `$zmesh.get` command in `message` with the error `timeout`.

@@ -141,6 +141,6 @@ impl Parts<'_> {
             });
         }
         self.ranges += 1;
-        self.all.last_mut().expect("the first place adds a part")
+        self.all.last_mut().expect("the first range adds a part")
     }
 }

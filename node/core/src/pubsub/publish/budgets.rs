@@ -20,7 +20,7 @@ const RESERVE: usize = 16;
 
 /// Publishers can disconnect with messages in flight, again and again. Once such messages take this
 /// multiple of the node's budget, new publishers wait.
-pub(crate) const MOST_LEFT_BEHIND: usize = 4;
+pub(crate) const MAX_LEFT_BEHIND: usize = 4;
 
 /// How many bytes of published messages may be in flight, for each publisher and for the node.
 #[derive(Clone, Copy, Debug)]
@@ -337,7 +337,7 @@ impl Load {
             return client.undone < connection;
         }
         client.undone < self.reserve()
-            && (has_published || self.left_behind / MOST_LEFT_BEHIND < node)
+            && (has_published || self.left_behind / MAX_LEFT_BEHIND < node)
     }
 }
 

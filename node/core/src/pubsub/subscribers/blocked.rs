@@ -11,7 +11,7 @@ use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::pubsub::context::{Context, SELF};
-use crate::pubsub::publish::budgets::MOST_LEFT_BEHIND;
+use crate::pubsub::publish::budgets::MAX_LEFT_BEHIND;
 use crate::wire::pubsub::Message;
 
 /// Identifies a publisher in the mesh: its node, and its connection at that node.
@@ -145,14 +145,14 @@ impl Blocked {
 
     /// Decides whether even new publishers must wait (`is_full`), and tells all nodes if that has
     /// changed. They must wait once the lanes with the policy `block` together exceed their limits
-    /// by [`MOST_LEFT_BEHIND`] times `node-budget`.
+    /// by [`MAX_LEFT_BEHIND`] times `node-budget`.
     fn check_budget(&mut self, context: &mut Context) {
         let excess: usize = self
             .lanes
             .keys()
             .map(|lane| context.clients.excess_of(lane))
             .sum();
-        let is_full = excess / MOST_LEFT_BEHIND >= context.limits.node_budget;
+        let is_full = excess / MAX_LEFT_BEHIND >= context.limits.node_budget;
         if self.is_full != is_full {
             self.is_full = is_full;
             let members = context.peers.members().map(|peer| peer.instance());

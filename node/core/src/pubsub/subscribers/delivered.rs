@@ -8,7 +8,7 @@ use std::collections::HashSet;
 
 use foldhash::fast::FixedState;
 
-use crate::copies::{KEY_LIFETIME, KeyOrder, MOST_KEYS};
+use crate::copies::{KEY_LIFETIME, KeyOrder, MAX_KEYS};
 use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::wire::keys;
@@ -46,8 +46,8 @@ impl Delivered {
     /// and remembers the key.
     pub(crate) fn is_new(&mut self, key: u128, now: Time) -> bool {
         self.expire(now);
-        if self.keys.len() >= MOST_KEYS {
-            let class = if self.order[RESTRICTED].len() > MOST_KEYS / 2 {
+        if self.keys.len() >= MAX_KEYS {
+            let class = if self.order[RESTRICTED].len() > MAX_KEYS / 2 {
                 RESTRICTED
             } else {
                 UNRESTRICTED
@@ -95,7 +95,7 @@ mod tests {
     fn restricted_clients_do_not_displace_the_ids_of_others() {
         let mut delivered = Delivered::default();
         assert!(delivered.is_new(1, Time::ZERO));
-        for number in 0..=MOST_KEYS as u128 {
+        for number in 0..=MAX_KEYS as u128 {
             assert!(delivered.is_new(keys::restricted(number << 16), Time::ZERO));
         }
         assert!(!delivered.is_new(1, Time::ZERO));
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn only_the_newest_million_messages_are_remembered() {
         let mut delivered = Delivered::default();
-        let all = 0..=MOST_KEYS as u128;
+        let all = 0..=MAX_KEYS as u128;
         for key in all.clone() {
             assert!(delivered.is_new(key, Time::ZERO));
         }

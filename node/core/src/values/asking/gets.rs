@@ -37,11 +37,11 @@ const NOT_KEPT: &str = "this edge does not keep these values, and cannot ask its
      subscribe to them at the edge, or see `zmesh doctor`";
 
 /// How many `$zmesh.get` commands can be unfinished at this node.
-const MOST_OPEN: usize = 1000;
+const MAX_OPEN: usize = 1000;
 
 /// The most unfinished `$zmesh.get` commands of one client. So a client that does not read its
 /// answers cannot use up the node's limit, and block the gets of others.
-const MOST_OF_CLIENT: usize = 100;
+const MAX_OF_CLIENT: usize = 100;
 
 /// A client's request for last values.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ pub(crate) struct Gets {
     pub(crate) orders: Orders,
     /// At an edge that cannot ask its hub: the prefixes whose gets return only the topic of exactly
     /// that name, and fail if there is none.
-    pub(crate) doubted: BTreeSet<Bytes>,
+    pub(crate) restricted: BTreeSet<Bytes>,
 }
 
 impl OpenGet {
@@ -211,7 +211,7 @@ impl Gets {
             return context.fail(client, &get.reply, code, text);
         }
 
-        let must_find_value = self.doubted.contains(&get.prefix);
+        let must_find_value = self.restricted.contains(&get.prefix);
         if must_find_value {
             get.partitions = PartitionSet::from_iter([PartitionId::of_topic(&get.prefix)]);
             get.is_exact = true;
@@ -234,7 +234,7 @@ impl Gets {
             page_bytes: 0,
         });
         invariant("open gets are within their limit", || {
-            self.open.len() <= MOST_OPEN
+            self.open.len() <= MAX_OPEN
         });
         self.next_tick.get_or_insert(context.now() + READ_TICK);
         self.advance(context, self.open.len() - 1);
@@ -246,14 +246,14 @@ impl Gets {
             Some((Code::BadRequest, NO_KEEP_RULE))
         } else if get.is_partial && get.partitions.is_empty() {
             Some((Code::Timeout, MISSING))
-        } else if self.doubted.contains(&get.prefix) && get.is_later_page() {
+        } else if self.restricted.contains(&get.prefix) && get.is_later_page() {
             Some((Code::Timeout, NOT_KEPT))
         } else if self.is_withdrawn {
             Some((Code::Busy, "this node is about to stop: ask another one"))
-        } else if of_client.count() >= MOST_OF_CLIENT {
+        } else if of_client.count() >= MAX_OF_CLIENT {
             let text = "this client has 100 gets without an end: read their messages first";
             Some((Code::Busy, text))
-        } else if self.open.len() >= MOST_OPEN {
+        } else if self.open.len() >= MAX_OPEN {
             Some((Code::Busy, "this node has 1000 open gets: ask later"))
         } else {
             None

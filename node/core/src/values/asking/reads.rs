@@ -27,11 +27,11 @@ use crate::wire::services::Code;
 use crate::wire::values::{self, CursorText, Found, Start};
 
 /// How many reads can be open at a node, and for one of its clients.
-const MOST_OPEN: usize = 10_000;
-const MOST_OF_CLIENT: usize = 1000;
+const MAX_OPEN: usize = 10_000;
+const MAX_OF_CLIENT: usize = 1000;
 
 /// How many pages a node fetches from one owner at a time.
-const MOST_PAGES: usize = 4;
+const MAX_PAGES: usize = 4;
 
 const FORMAT: &str = "the format is [$zmesh.read, id, topic, cursor], with an id of at most 255 \
                       bytes and a topic of at most 4096";
@@ -203,10 +203,10 @@ impl Reads {
             Some((Code::Busy, REMOVED))
         } else if self.is_withdrawn {
             Some((Code::Busy, STOPPING))
-        } else if self.open.count_of(client) >= MOST_OF_CLIENT {
+        } else if self.open.count_of(client) >= MAX_OF_CLIENT {
             let text = "this client has 1000 open reads: ask later, or use another connection";
             Some((Code::Busy, text))
-        } else if self.open.len() >= MOST_OPEN {
+        } else if self.open.len() >= MAX_OPEN {
             Some((
                 Code::Busy,
                 "this node has 10,000 open reads: ask another one",
@@ -224,7 +224,7 @@ impl Reads {
     /// Whether the clients of a rule may open another read. They may use only as many of the
     /// node's reads as remain free, so that there is always room for the clients of other rules.
     fn has_share(&self, rule: &ClientRule) -> bool {
-        self.open.count_with(rule) < MOST_OPEN - self.open.len()
+        self.open.count_with(rule) < MAX_OPEN - self.open.len()
     }
 
     /// Sends a read to the present owner of its topic, or lets it wait for room.
@@ -334,7 +334,7 @@ impl Reads {
     }
 
     fn may_fetch(&self, context: &impl Requesters, owner: Instance) -> bool {
-        self.open.at(Step::Page(owner)).count() < MOST_PAGES
+        self.open.at(Step::Page(owner)).count() < MAX_PAGES
             && self.pages.has_room(context.budgets().page_bytes())
     }
 

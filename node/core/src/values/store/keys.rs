@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
-use crate::copies::{KEY_LIFETIME, KeyOrder, MOST_KEYS};
+use crate::copies::{KEY_LIFETIME, KeyOrder, MAX_KEYS};
 use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::values::budget::Budget;
@@ -100,10 +100,10 @@ impl Keys {
         };
         if is_new {
             self.insert(partition, key, attempt);
-            if let Some(new) = self.new.as_mut().filter(|it| it.len() < MOST_KEYS) {
+            if let Some(new) = self.new.as_mut().filter(|it| it.len() < MAX_KEYS) {
                 new.insert((partition, key));
             }
-            if self.len > MOST_KEYS {
+            if self.len > MAX_KEYS {
                 self.forget_oldest(Time::MAX);
             }
         }
