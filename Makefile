@@ -125,7 +125,9 @@ lint-windows: ## Check the code for Windows with clippy (installs MinGW and a ta
 
 lint-scripts: lint-go lint-python lint-js lint-boards lint-shell ## Run the linters of all scripts
 
-lint-python: setup ## Check Python with ruff and mypy
+lint-python: setup ## Check Python with ruff and mypy, and that pip can install pyzmesh
+	target/programs/bin/pip install --quiet --dry-run --no-index --no-deps --no-build-isolation \
+		./packaging/python
 	target/programs/bin/ruff format --check
 	target/programs/bin/ruff check
 	cd packaging/python && ../../target/programs/bin/mypy
