@@ -1,6 +1,7 @@
 //! Outboxes, and workers at an edge.
 
 use zmesh_core::core::ClientKind;
+use zmesh_core::mesh::Time;
 
 use super::site::DAY;
 use super::{A, B, HUB, NOTHING, World, split};
@@ -159,4 +160,31 @@ fn an_edge_cancels_a_message_of_a_local_group() {
     let frames = ["$zmesh.cancel", "3", queue, &id].map(str::as_bytes);
     world.mesh(A).send_frames(member.0, member.1, &frames);
     assert_eq!(world.receive(member), ["$zmesh.cancellation 3 cancelled"]);
+}
+
+#[test]
+fn the_debug_log_has_an_outbox_only_while_it_makes_no_progress() {
+    let log_of = |world: &mut World| {
+        let core = world.mesh(A).nodes.get_mut(&A).unwrap();
+        core.set_explaining(true);
+        Vec::from_iter(std::iter::from_fn(|| core.take_decision())).join("\n")
+    };
+    let mut world = World::new(&[1, 1]);
+    let pusher = world.dealer(A, "$zmesh.push first jobs task");
+    world.pass(5);
+    log_of(&mut world);
+
+    // The hub's acks lag, so the outbox is never empty when the node lists its waits.
+    for number in 0..100 {
+        world.line(A).is_stalled[1] = number % 5 != 0;
+        world.send(pusher, &format!("$zmesh.push {number} jobs task"));
+        world.step(Time::from_millis(100));
+    }
+    let log = log_of(&mut world);
+    assert!(!log.contains("ready tasks wait"), "{log}");
+
+    world.cut(A);
+    world.pass(5);
+    let log = log_of(&mut world);
+    assert!(log.contains("ready tasks wait for the hub"), "{log}");
 }

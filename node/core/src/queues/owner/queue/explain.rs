@@ -2,6 +2,7 @@
 
 use super::OwnedQueue;
 use crate::decisions::Wait;
+use crate::names::groups::GROUP;
 use crate::queues::context::Context;
 use crate::queues::sequences::ChangeSeq;
 
@@ -102,6 +103,8 @@ impl OwnedQueue {
             "the peers to agree to this node's barriers"
         } else if context.incoming.awaits_ids(name) {
             "the ids of the tasks that the former owner has finished"
+        } else if context.is_for_hub(name) && !name.starts_with(GROUP) {
+            "the hub to ack them over the uplink"
         } else if self.workers().is_empty() {
             "a worker"
         } else if !self.has_free_worker() {
@@ -113,8 +116,10 @@ impl OwnedQueue {
         } else {
             return None;
         };
-        let given = self.counts.given;
-        Some(Wait::at(given, format!("ready tasks wait for {what}")))
+
+        // An uplink finishes tasks that were never given to a worker.
+        let progress = self.counts.given + self.counts.done;
+        Some(Wait::at(progress, format!("ready tasks wait for {what}")))
     }
 
     /// Names the copies that lack a change of the queue: this node's disk, the replica, or both.
