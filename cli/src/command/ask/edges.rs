@@ -18,7 +18,8 @@ CONTACT        the time since its last ping
 TASKS, VALUES  what waited for the hub then
 REFUSED        tasks, values and messages that the hub does not accept
 MESSAGES       other messages that wait for the hub
-OLDEST, WHY    the age of the oldest item that waits in either direction, and the reason";
+OLDEST         the age of the oldest item that waits in either direction
+WHY            offline; line (too slow); hub (has not committed it); refused; paused (its queue)";
 
 /// `zmesh edges`
 #[derive(Debug, clap::Args)]
