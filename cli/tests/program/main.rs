@@ -1,5 +1,6 @@
 //! The program as its users run it.
 
+mod bench;
 #[cfg(unix)]
 mod blank_lines;
 mod encodings;
@@ -7,6 +8,7 @@ mod errors;
 #[cfg(unix)]
 mod init;
 mod mesh;
+mod packaging;
 #[cfg(unix)]
 mod preflight;
 mod settings;

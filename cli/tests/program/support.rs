@@ -146,6 +146,10 @@ impl Program {
         self.0.id().to_string()
     }
 
+    pub(crate) fn has_ended(&mut self) -> bool {
+        self.0.try_wait().expect("a child").is_some()
+    }
+
     /// Waits for its end: the exit code.
     pub(crate) fn wait(&mut self) -> Option<i32> {
         self.0.wait().expect("it ends").code()

@@ -9,40 +9,6 @@ use zmesh_node::zmtp::greeting::{TOPIC, ready_to_send};
 
 use crate::support::{Program, bound, http_answer, http_answers, run, subscription, zmesh};
 
-/// The scripts that build packages rely on this.
-#[test]
-fn the_version_is_the_second_word() {
-    let printed = run(&["--version"]).stdout;
-    let words: Vec<&str> = printed.split_whitespace().collect();
-    assert_eq!(words[..2], ["zmesh", env!("CARGO_PKG_VERSION")]);
-}
-
-#[test]
-fn completions_are_printed_for_every_shell() {
-    for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let run = run(&["completions", shell]);
-        assert_eq!(run.code, Some(0));
-        assert!(run.stdout.contains("queue-policy"), "{shell}");
-    }
-}
-
-#[test]
-fn every_command_has_a_manual_page() {
-    let folder = tempfile::tempdir().expect("room for pages");
-    let path = folder.path().to_str().expect("a path in UTF-8");
-    assert_eq!(run(&["man", path]).code, Some(0));
-    let page = |name: &str| std::fs::read_to_string(folder.path().join(name)).expect(name);
-    let listed = page("zmesh.1");
-    let listed = listed.lines().filter_map(|line| line.strip_suffix("(1)"));
-    let commands: Vec<String> = listed.map(|name| name.replace('\\', "")).collect();
-    assert!(commands.contains(&"zmesh-node".to_string()), "{commands:?}");
-    for command in commands {
-        assert!(page(&format!("{command}.1")).contains(".SH SYNOPSIS"));
-    }
-    let example = "\n  zmesh node \\-\\-print\\-config > zmesh.toml ";
-    assert!(page("zmesh-node.1").contains(example), "its line is whole");
-}
-
 #[test]
 fn the_settings_in_force_are_printed_as_a_file_that_can_be_read() {
     let first = run(&[
@@ -379,13 +345,21 @@ fn drain_prints_the_result_that_the_node_reports() {
 #[test]
 fn a_broken_pipe_is_not_an_error() {
     let (socket, address) = bound(zmq::XPUB);
-    let mut program = Program::start(&["sub", "--node", &address]);
+    let mut program = Program::start(&["sub", "--node", &address, "--timeout", "2m"]);
     subscription(&socket, "");
     socket.send_multipart(["T", "first"], 0).expect("sent");
     let mut lines = program.stdout();
     assert_eq!(lines.next().expect("a line").expect("text"), "T\tfirst");
     drop(lines);
-    socket.send_multipart(["T", "second"], 0).expect("sent");
+
+    // A process that another test is just starting has a copy of the pipe until it calls `exec`.
+    // So the next line can still be written, and only a later one breaks the pipe.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !program.has_ended() {
+        assert!(Instant::now() < deadline, "the program ignores the pipe");
+        socket.send_multipart(["T", "more"], 0).expect("sent");
+        socket.poll(zmq::POLLIN, 10).expect("a valid socket");
+    }
     assert_eq!(program.run().code, Some(0));
 }
 
@@ -394,77 +368,4 @@ fn a_timeout_without_messages_ends_with_exit_code_1() {
     let (_socket, address) = bound(zmq::XPUB);
     let run = run(&["sub", "--node", &address, "--timeout", "200ms"]);
     assert_eq!(run.code, Some(1), "{}", run.stderr);
-}
-
-#[test]
-fn a_direct_bench_loses_nothing_and_reports_as_json() {
-    let arguments = [
-        "bench", "--direct", "--count", "5000", "--topics", "3", "--runs", "2", "--json",
-    ];
-    let run = run(&arguments);
-    assert_eq!(run.code, Some(0), "{}", run.stderr);
-    let report: Value = serde_json::from_str(&run.stdout).expect("JSON");
-    assert_eq!(report["lost"], 0);
-    assert_eq!(report["throughput"][0]["path"], "direct");
-    assert_eq!(
-        report["throughput"][0]["runs"].as_array().map(Vec::len),
-        Some(2)
-    );
-    assert!(report["throughput"][0]["messages_per_second"]["median"].as_f64() > Some(0.0));
-    assert!(
-        run.stderr.contains("throughput 2/2 direct"),
-        "{}",
-        run.stderr
-    );
-}
-
-#[test]
-fn a_bench_takes_a_hundred_publishers() {
-    let run = run(&[
-        "bench",
-        "--direct",
-        "--count",
-        "1001",
-        "--publishers",
-        "100",
-    ]);
-    assert_eq!(run.code, Some(0), "{}", run.stderr);
-}
-
-#[test]
-fn a_load_that_cannot_work_is_refused_with_the_remedy() {
-    let check = |flags: &str, remedy: &str| {
-        let node = crate::support::unused_address();
-        let line = format!("bench --node {node} {}", flags.replace("NODE", &node));
-        let run = run(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(run.code, Some(2), "{line}: {}", run.stderr);
-        assert!(run.stderr.contains(remedy), "{line}: {}", run.stderr);
-    };
-    check("--to NODE --to NODE", "give --subscribers 2");
-    check("queue --to NODE --to NODE", "give --to once");
-    check("compare --nodes 4", "--start");
-    check("--topic-per-subscriber --topics 2", "cannot be used with");
-}
-
-#[cfg(unix)]
-#[test]
-fn a_bench_says_how_many_open_files_it_needs() {
-    let bench = |limit: &str| {
-        let load = "--direct --count 100 --publishers 2 --subscribers 100";
-        let script = format!("ulimit -n {limit} && exec \"$0\" bench {load}");
-        let mut shell = std::process::Command::new("sh");
-        shell.args(["-c", &script, env!("CARGO_BIN_EXE_zmesh")]);
-        shell.output().expect("sh runs")
-    };
-    let stderr = String::from_utf8(bench("256").stderr).expect("text");
-    let (_, remedy) = stderr.split_once("`ulimit -n ").expect(&stderr);
-    let enough = bench(remedy.split_once('`').expect(&stderr).0);
-    assert!(enough.status.success(), "{enough:?}");
-}
-
-#[test]
-fn a_comparison_needs_a_mesh() {
-    let run = run(&["bench", "compare", "--direct"]);
-    assert_eq!(run.code, Some(2));
-    assert!(run.stderr.contains("leave --direct out"), "{}", run.stderr);
 }
