@@ -8,7 +8,7 @@ RUN cargo build --locked --release -p zmesh \
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates libstdc++6 \
+    && apt-get install -y --no-install-recommends ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --no-create-home --shell /usr/sbin/nologin zmesh \
     && install -d -o zmesh -m 700 /var/lib/zmesh

@@ -1,4 +1,5 @@
-//! Finds the file from which `src/main.rs` takes the commit for `--version`.
+//! Finds the file from which `src/main.rs` takes the commit for `--version`, and links the C++
+//! library statically on Linux.
 //!
 //! Whenever this script runs, cargo compiles the library and its dependents again. So it names
 //! Git's reflog instead of the commit. Then a new commit only recompiles `src/main.rs`.
@@ -14,6 +15,33 @@ fn main() {
         None => write_log(&packaged().unwrap_or_default()),
     };
     println!("cargo::rustc-env=COMMIT_LOG={}", log.display());
+
+    if let Some(library) = static_cpp_library() {
+        link_statically(&library);
+    }
+}
+
+/// The compiler's `libstdc++.a`, if it has one and builds for this Linux.
+fn static_cpp_library() -> Option<PathBuf> {
+    let target = env::var("TARGET").ok()?;
+    if !target.ends_with("-linux-gnu") || env::var("HOST").ok()? != target {
+        return None;
+    }
+
+    let compiler = env::var_os("CXX").unwrap_or_else(|| "c++".into());
+    let mut question = Command::new(compiler);
+    let output = question.arg("-print-file-name=libstdc++.a").output().ok()?;
+    let path = PathBuf::from(String::from_utf8(output.stdout).ok()?.trim());
+    (path.is_absolute() && path.exists()).then_some(path)
+}
+
+/// libzmq needs the C++ library of the compiler, which can be newer than that of the hosts where
+/// the program runs. The linker takes the static library from a folder that has no shared one.
+fn link_statically(library: &Path) {
+    let folder = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
+    let content = fs::read(library).expect("the compiler's library can be read");
+    fs::write(folder.join("libstdc++.a"), content).expect("OUT_DIR can be written");
+    println!("cargo::rustc-link-search=native={}", folder.display());
 }
 
 /// The commit of this project's repository. Another repository around the sources does not count.
