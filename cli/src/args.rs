@@ -5,8 +5,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::command::{
     accept_loss, ask, backup, bench, check, completions, delete, dev, doctor, drain, events,
-    explain, forget, get, init, key, man, node, publish, pull, push, reply, request, subscribe,
-    token, top, trace,
+    explain, forget, get, init, key, man, node, publish, pull, push, reply, request, restore,
+    subscribe, token, top, trace,
 };
 use crate::exit::Outcome;
 
@@ -89,7 +89,7 @@ pub(crate) enum Verb {
     /// Save the tasks and last values of the mesh in a file
     Backup(backup::BackupArgs),
     /// Add the tasks and last values of a backup to the mesh
-    Restore(backup::RestoreArgs),
+    Restore(restore::RestoreArgs),
     /// Continue without the data of members that are gone for good
     AcceptLoss(accept_loss::AcceptLossArgs),
     /// Remove a dead member that will not return
@@ -151,7 +151,7 @@ pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
         Verb::Get(args) => get::run(&args),
         Verb::Delete(args) => delete::run(&args),
         Verb::Backup(args) => backup::backup(&args),
-        Verb::Restore(args) => backup::restore(&args),
+        Verb::Restore(args) => restore::restore(&args),
         Verb::AcceptLoss(args) => accept_loss::run(&args),
         Verb::Forget(args) => forget::run(&args),
         Verb::Explain(args) => explain::run(&args),

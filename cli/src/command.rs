@@ -25,6 +25,7 @@ pub(crate) mod push;
 pub(crate) mod reload;
 pub(crate) mod reply;
 pub(crate) mod request;
+pub(crate) mod restore;
 pub(crate) mod subscribe;
 pub(crate) mod token;
 pub(crate) mod top;

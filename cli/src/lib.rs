@@ -39,6 +39,7 @@ mod stderr;
 mod target;
 mod text;
 mod tls;
+mod transfer;
 mod values;
 #[cfg(windows)]
 mod windows;

@@ -1,30 +1,21 @@
-//! `zmesh backup FILE` and `zmesh restore FILE`: save the tasks and last values of a mesh, and add
-//! them to a mesh.
-
-mod clock;
-mod scope;
+//! `zmesh backup FILE`: saves the tasks and last values of a mesh.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use serde::de::DeserializeOwned;
-use zmesh_core::disk::{Outcomes, Restored, Rows};
+use zmesh_core::disk::Rows;
 use zmesh_node::disk::DataFile;
 use zmesh_node::report::current::{BackupPage, BackupPlan};
 
-use self::clock::Clock;
 use super::ask::AskArgs;
 use crate::address::Address;
-use crate::confirm::Confirm;
 use crate::exit::Outcome;
-use crate::http::{self, Answer};
-use crate::output::{self, counted, printable, thousands};
-use crate::stderr;
+use crate::http;
+use crate::output::{self, counted, printable};
+use crate::transfer::{Clock, Unavailable, progress_bar, read, with_retries};
 
 const BACKUP_HELP: &str = "\
 Examples:
@@ -37,24 +28,6 @@ The four before it stay as FILE.previous.2 to FILE.previous.5.
 
 Exit code 1 means that data may be missing: members are away, have lost it, or cannot hand it off.
 An earlier backup then stays, and the new one gets the name FILE.incomplete.";
-
-const RESTORE_HELP: &str = "\
-Examples:
-  zmesh restore monday.zmesh           adds what the mesh lacks
-  zmesh restore monday.zmesh --again   also what was done, purged or deleted since
-  zmesh restore monday.zmesh --again --queue mails
-                                       the same for one queue, as after a mistaken purge
-
-A restore removes nothing, and may be repeated. Restored tasks are marked as redelivered. A queue
-that was paused is paused again if it gets tasks, unless it was resumed lately. The file can also be
-the zmesh.redb of a stopped node, or one that a node has set aside as stale. After a crash, its
-zmesh.wal must lie beside it.
-
-Exit code 1 means that the mesh has refused some tasks or values.";
-
-/// How long the commands wait for a mesh whose members are changing.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An earlier backup stays if it has more than this many times the rows of the new one. The mesh
 /// may have lost its data, and then that backup is the only copy.
@@ -76,29 +49,6 @@ pub(crate) struct BackupArgs {
     /// The file to write
     file: PathBuf,
 }
-
-/// `zmesh restore`
-#[derive(Debug, clap::Args)]
-#[command(after_help = RESTORE_HELP)]
-pub(crate) struct RestoreArgs {
-    #[command(flatten)]
-    ask: AskArgs,
-    #[command(flatten)]
-    confirm: Confirm,
-    /// Bring back finished tasks and deleted values under new ids, as after a mistaken purge
-    #[arg(long)]
-    again: bool,
-    /// Restore only this queue, or `$group.GROUP`, and no last values; repeatable
-    #[arg(long, value_name = "QUEUE")]
-    queue: Vec<String>,
-    /// A backup
-    file: PathBuf,
-}
-
-/// A node cannot serve the request at the moment, for this reason.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", printable(.0))]
-struct Unavailable(String);
 
 /// Saves the mesh's tasks and values in a file. It only replaces a file that is a backup. The
 /// outcome is negative if data is missing.
@@ -283,123 +233,4 @@ fn missing_in(plan: &BackupPlan) -> BTreeSet<String> {
     }
     missing.extend(plan.nodes.iter().flat_map(|it| it.not_returned.clone()));
     missing
-}
-
-/// Sends a backup or a node's data file to the mesh, part by part. A restore that has stopped can
-/// be repeated.
-pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
-    let node = args.ask.target.node();
-    let path = &args.file;
-    ensure!(
-        path.is_file(),
-        "{} is no file: name a backup, or the zmesh.redb in a data folder",
-        path.display()
-    );
-
-    let rows = DataFile::load(path);
-    let mut rows = rows.with_context(|| format!("cannot read {}", path.display()))?;
-    scope::restrict(&mut rows, &args.queue)?;
-    if let Some(note) = scope::pause_note(&rows) {
-        stderr::print(&note);
-    }
-
-    if let Some(warning) = scope::repeat_warning(&rows)
-        && args.again
-        && args.queue.is_empty()
-    {
-        stderr::print(&warning);
-        if !args.confirm.ask("Repeat them all?")? {
-            return Ok(Outcome::Negative);
-        }
-    }
-
-    let bar = progress_bar((rows.tasks() + rows.topics()) as u64);
-    let query = [("again", if args.again { "true" } else { "false" })];
-    let mut all = Restored::default();
-    // A node that does not answer must not prevent a restore, nor must members that change.
-    let plan = match http::get(node, "backup", &[("partial", "true")])? {
-        Answer::Body(body) => http::read(node, &body)?,
-        Answer::Refused(_) => BackupPlan::default(),
-    };
-    let clock = Clock::for_restore(&plan);
-    for mut part in rows.into_parts() {
-        part.resume_at(clock.read());
-        let part = part.to_bytes();
-        let restored =
-            with_retries(|| read(node, http::transfer(node, "restore", &query, Some(&part))?));
-        all.add(restored.context("the restore has stopped, and can be repeated")?);
-        bar.set_position(all.total());
-    }
-
-    drop(bar);
-    output::print(&if args.ask.json {
-        serde_json::to_string(&all)?
-    } else {
-        summary(&all, args.again)
-    })?;
-    Ok(match all.tasks.refused + all.topics.refused {
-        0 => Outcome::Done,
-        _ => Outcome::Negative,
-    })
-}
-
-/// The counts of a restore, with advice on finished and refused items.
-fn summary(all: &Restored, again: bool) -> String {
-    let line = |what: &str, outcomes: Outcomes| {
-        let counts = [
-            outcomes.added,
-            outcomes.present,
-            outcomes.finished,
-            outcomes.refused,
-        ]
-        .map(thousands);
-        let [added, present, finished, refused] = counts;
-        format!("{what}: {added} added, {present} present, {finished} finished, {refused} refused")
-    };
-    let mut lines = vec![line("tasks", all.tasks), line("topics", all.topics)];
-    if all.tasks.finished + all.topics.finished > 0 && !again {
-        lines.push("Finished ones are done, purged, overwritten or deleted: see --again.".into());
-    }
-    if all.tasks.refused > 0 {
-        lines.push("Some queues are full: raise their limits or start workers, and repeat.".into());
-    }
-
-    if all.topics.refused > 0 {
-        lines.push(
-            "Some topics have no `keep` rule, or exceed kept-size: fix this, and repeat.".into(),
-        );
-    }
-    lines.join("\n")
-}
-
-fn read<T: DeserializeOwned>(node: &Address, answer: Answer) -> Result<T> {
-    match answer {
-        Answer::Body(body) => http::read(node, &body),
-        Answer::Refused(reason) => bail!(Unavailable(reason)),
-    }
-}
-
-/// Repeats an attempt for a while, as long as it fails with [`Unavailable`].
-fn with_retries<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let mut failed_at = None;
-    loop {
-        match attempt() {
-            Err(error) if error.is::<Unavailable>() => {
-                let first_failure = failed_at.get_or_insert_with(Instant::now);
-                if first_failure.elapsed() >= RETRY_TIMEOUT {
-                    return Err(error);
-                }
-                std::thread::sleep(RETRY_INTERVAL);
-            }
-            result => return result,
-        }
-    }
-}
-
-/// A bar on stderr, if that is a terminal. It is cleared when it is dropped.
-fn progress_bar(total: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template("{wide_bar} {human_pos} of {human_len}, {eta} left");
-    ProgressBar::new(total)
-        .with_style(style.expect("the template is valid"))
-        .with_finish(ProgressFinish::AndClear)
 }

@@ -7,18 +7,18 @@ use std::time::{Duration, Instant, SystemTime};
 use zmesh_node::report::current::BackupPlan;
 
 /// A wall clock that advances with the monotonic one.
-pub(super) struct Clock {
+pub(crate) struct Clock {
     wall: Duration,
     read_at: Instant,
 }
 
 impl Clock {
-    pub(super) fn for_backup(plan: &BackupPlan) -> Self {
+    pub(crate) fn for_backup(plan: &BackupPlan) -> Self {
         let [_, upper] = medians(plan, own());
         Self::starting_at(upper)
     }
 
-    pub(super) fn for_restore(plan: &BackupPlan) -> Self {
+    pub(crate) fn for_restore(plan: &BackupPlan) -> Self {
         let [lower, _] = medians(plan, own());
         Self::starting_at(lower)
     }
@@ -29,7 +29,7 @@ impl Clock {
     }
 
     /// The time since 1970.
-    pub(super) fn read(&self) -> Duration {
+    pub(crate) fn read(&self) -> Duration {
         self.wall + self.read_at.elapsed()
     }
 }
