@@ -142,7 +142,9 @@ impl Subscription {
         }
     }
 
+    /// Whether any of its nodes still answers. A connection to a lost host stays open for ever.
     pub(super) fn is_connected(&self) -> bool {
-        self.feeds.iter().any(|it| it.link.current().is_some())
+        let mut links = self.feeds.iter().map(|it| &it.link);
+        links.any(|it| it.current().is_some() && !it.is_silent())
     }
 }
