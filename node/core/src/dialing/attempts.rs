@@ -76,9 +76,11 @@ pub enum Failure {
     Refused,
     /// The other side has closed or reset the connection.
     Broken,
-    /// The relay has refused to forward the connection, because it has no direct link to the peer,
-    /// or already relays too many connections.
+    /// The relay has refused to forward the connection, because it has no direct link to the peer.
     Declined,
+    /// The relay has refused to forward the connection, because it already relays too many. It may
+    /// well reach the peer.
+    RelayFull,
     /// A different process than the expected one has answered at the peer's address.
     OtherProcess,
     /// A timeout, or anything else.

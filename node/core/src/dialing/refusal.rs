@@ -1,7 +1,10 @@
 //! Decides whether a refused connection can mean that the peer's process has ended. A refusal alone
 //! is no proof, because it may come from a firewall.
 
+use std::collections::BTreeSet;
+
 use super::attempts::{Failure, Route};
+use crate::mesh::Instance;
 
 /// The evidence that a peer's process has ended, collected since the last link to that peer was
 /// opened.
@@ -19,6 +22,9 @@ pub(super) struct Refusal {
     /// Whether a member has declined to relay to the peer, which suggests that this member cannot
     /// reach the peer either.
     has_witness: bool,
+    /// The relays that were full at the last attempt. Each may be the only member that reaches the
+    /// peer, so a witness proves nothing meanwhile.
+    full_relays: BTreeSet<Instance>,
     is_unreported: bool,
 }
 
@@ -44,11 +50,18 @@ impl Refusal {
     }
 
     /// Records what a failed connection attempt says about the peer: that its address refuses
-    /// connections, or that a relay has declined. Call it only while there is no link to the peer.
+    /// connections, or that a relay has declined or is full. Call it only while there is no link to
+    /// the peer.
     pub(super) fn note_failure(&mut self, route: Route, failure: Failure) {
         match route {
             Route::Direct => self.is_unreported = failure == Failure::Refused,
-            Route::Through(_) => self.has_witness |= failure == Failure::Declined,
+            Route::Through(relay) if failure == Failure::RelayFull => {
+                self.full_relays.insert(relay);
+            }
+            Route::Through(relay) => {
+                self.full_relays.remove(&relay);
+                self.has_witness |= failure == Failure::Declined;
+            }
         }
     }
 
@@ -56,7 +69,7 @@ impl Refusal {
     /// has ended, and the core has not been told yet. The caller must still check that no relay
     /// reaches the peer.
     pub(super) fn counts(&self) -> bool {
-        let is_corroborated = self.has_broken && self.has_witness;
+        let is_corroborated = self.has_broken && self.has_witness && self.full_relays.is_empty();
         self.is_unreported && (!self.was_relayed || is_corroborated)
     }
 

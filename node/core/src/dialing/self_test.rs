@@ -27,7 +27,7 @@ pub(super) struct SelfTest {
     since: Option<Time>,
     has_failed: bool,
     /// Whether a connection of this node to itself has failed in the current round, other than by
-    /// the relay declining it. Only such a failure points to a fault of this node.
+    /// the relay declining it or being full. Only such a failure points to a fault of this node.
     has_evidence: bool,
     racing: Vec<Attempt>,
     next_at: Time,
@@ -126,7 +126,37 @@ impl SelfTest {
     }
 
     pub(super) fn handle_failed(&mut self, attempt: Attempt, failure: Failure) {
-        self.has_evidence |= self.racing.contains(&attempt) && failure != Failure::Declined;
+        let is_due_to_relay = matches!(failure, Failure::Declined | Failure::RelayFull);
+        self.has_evidence |= self.racing.contains(&attempt) && !is_due_to_relay;
         self.racing.retain(|it| *it != attempt);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the test fails if the attempt through its only relay ends with this failure.
+    fn fails_after(failure: Failure) -> bool {
+        let target = Target {
+            name: "n1".into(),
+            address: "host:1".into(),
+            client: "host:2".into(),
+        };
+        let mut test = SelfTest::new(Instance(1), target);
+        let mut outputs = Outputs::default();
+
+        test.run(vec![Instance(2)], &mut outputs, Time::ZERO);
+        let attempt = test.racing[0];
+        test.handle_failed(attempt, failure);
+        test.run(vec![Instance(2)], &mut outputs, SELF_TEST_PAUSE);
+        test.failing_since().is_some()
+    }
+
+    #[test]
+    fn a_relay_that_declines_or_is_full_does_not_fail_the_self_test() {
+        assert!(fails_after(Failure::Other));
+        assert!(!fails_after(Failure::Declined));
+        assert!(!fails_after(Failure::RelayFull));
     }
 }

@@ -33,6 +33,8 @@ struct Node {
     bridges: BTreeSet<Instance>,
     /// Whether they also have links to all other members.
     bridges_to_all: bool,
+    /// The members that relay no further connections.
+    full: BTreeSet<Instance>,
     /// Attempts with their start, and links with their last answer.
     racing: BTreeMap<Attempt, Time>,
     links: BTreeMap<Attempt, Time>,
@@ -50,6 +52,7 @@ impl Node {
             paths: BTreeMap::new(),
             bridges: (3..=count).map(Instance).collect(),
             bridges_to_all: false,
+            full: BTreeSet::new(),
             racing: BTreeMap::new(),
             links: BTreeMap::new(),
             outputs: Vec::new(),
@@ -87,6 +90,7 @@ impl Node {
                 Some(Path::Drops) => self.fail(attempt, Failure::Other),
                 Some(Path::Refuses) => self.fail(attempt, Failure::Refused),
                 _ if !self.is_bridged(attempt) => self.fail(attempt, Failure::Declined),
+                _ if self.meets_full_relay(attempt) => self.fail(attempt, Failure::RelayFull),
                 _ => {
                     self.racing.remove(&attempt);
                     self.dialing.handle_reached(attempt, now);
@@ -145,6 +149,11 @@ impl Node {
         let relay = attempt.route().relay();
         let is_reached = attempt.peer() == PEER || self.bridges_to_all;
         relay.is_none_or(|it| is_reached && self.bridges.contains(&it))
+    }
+
+    fn meets_full_relay(&self, attempt: Attempt) -> bool {
+        let relay = attempt.route().relay();
+        relay.is_some_and(|it| self.full.contains(&it))
     }
 
     fn link(&self) -> Option<Attempt> {
@@ -350,6 +359,27 @@ fn behind_a_refusing_firewall_only_a_killed_process_counts_as_gone() {
             node.pass(millis);
             assert_eq!(node.is_gone(), fault == "killed", "{fault}");
         }
+    }
+}
+
+#[test]
+fn behind_a_refusing_firewall_a_process_is_not_gone_while_its_relay_is_full() {
+    let relay = Instance(3);
+    // The fourth member has no link to the peer, and declines.
+    for count in [3, 4] {
+        let mut node = Node::with(count, Path::Refuses);
+        node.bridges = [relay].into();
+        assert_eq!(node.relay_after(2000), Some(relay));
+
+        node.full.insert(relay);
+        node.fail(node.link().unwrap(), Failure::Broken);
+        assert_eq!(node.pass(20_000), None);
+        assert!(!node.is_gone(), "{count} members");
+
+        // The peer ends, so the relay loses its link, too.
+        node.bridges.clear();
+        node.pass(20_000);
+        assert!(node.is_gone(), "{count} members");
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use zmesh_core::dialing::Failure;
 use zmesh_core::wire::{BadMessage, WireError};
 
+use super::relay;
 use super::timing::SILENCE;
 use crate::zmtp::CloseReason;
 use crate::zmtp::frames::FrameError;
@@ -57,6 +58,7 @@ impl LinkError {
             Self::Io(it) if it.kind() == ConnectionRefused => Failure::Refused,
             Self::Io(it) if matches!(it.kind(), BrokenPipe | ConnectionReset) => Failure::Broken,
             Self::Closed => Failure::Broken,
+            Self::Declined(why) if why == relay::FULL => Failure::RelayFull,
             Self::Declined(_) => Failure::Declined,
             Self::OtherProcess(_) => Failure::OtherProcess,
             _ => Failure::Other,
@@ -77,5 +79,18 @@ impl LinkError {
             Self::Io(error) => error.into(),
             Self::Frame(error) => (*error).into(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_relay_is_recognized_by_the_text_that_all_releases_send() {
+        let failure = |why: &str| LinkError::Declined(why.into()).failure();
+        let full = failure("the relay has too many connections");
+        let unlinked = failure("the relay has no direct link to this member");
+        assert_eq!((full, unlinked), (Failure::RelayFull, Failure::Declined));
     }
 }

@@ -28,6 +28,10 @@ const PORT: &str = "X-Port";
 /// a network partition.
 const MAX_RELAYED: usize = 3072;
 
+/// The reason with which a full relay refuses a request. Dialers recognize this text, so it is part
+/// of the protocol.
+pub(super) const FULL: &str = "the relay has too many connections";
+
 /// The most bytes that a relay buffers in each direction. An idle connection has no buffer.
 const BUFFER_BYTES: usize = 32 << 10;
 
@@ -73,14 +77,14 @@ pub(super) fn resolve_destination(
     request: &Pending,
 ) -> Result<SocketAddr, &'static str> {
     const NO_LINK: &str = "the relay has no direct link to this member";
-    if driver.relaying.get() >= MAX_RELAYED {
-        return Err("the relay has too many connections");
-    }
-
     let target = request.property(TARGET).ok_or(NO_LINK)?;
     let target = Instance(u64::from_le_bytes(target.try_into().map_err(|_| NO_LINK)?));
     if !driver.read_dialing(|dialing| dialing.relays_to(target, driver.now())) {
         return Err(NO_LINK);
+    }
+    // The missing link comes first, because it helps the dialer to see that the target has ended.
+    if driver.relaying.get() >= MAX_RELAYED {
+        return Err(FULL);
     }
 
     let mut address = driver.access(target).ok_or(NO_LINK)?.address;
