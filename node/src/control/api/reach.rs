@@ -10,9 +10,10 @@ use axum::response::{IntoResponse, Response};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use zmesh_core::mesh::Instance;
 
 use super::SharedState;
-use super::remote::{ask, travel_time};
+use super::remote::{RoundTrips, ask};
 use crate::report::current::{Reach, ReachAttempt};
 use crate::zmtp::handshake::{self, Keys};
 
@@ -24,6 +25,7 @@ const MAX_CONCURRENT: usize = 256;
 
 /// Tries every address of every other living member.
 pub(super) async fn reach(State(shared): SharedState) -> Response {
+    let round_trips = RoundTrips::of_links(&shared.data).await;
     let view = Arc::clone(&shared.view.borrow());
     let members = view.membership.members.iter().map(|it| (it, &it.member));
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
@@ -40,7 +42,7 @@ pub(super) async fn reach(State(shared): SharedState) -> Response {
             let peer = member.name.clone();
             let address = address.clone();
             let permits = Arc::clone(&permits);
-            let timeout = TIMEOUT + travel_time(known);
+            let timeout = TIMEOUT + round_trips.travel_time(Instance(member.nonce), known.rtt);
             attempts.spawn(try_address(
                 peer,
                 port,

@@ -1,5 +1,6 @@
 //! Sends requests to the HTTP API of other nodes, so that any node can answer for the whole mesh.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,6 @@ use super::SharedState;
 use super::backup::MAX_BYTES;
 use crate::control::Shared;
 use crate::driver::{DataHandle, Driver};
-use crate::gossip::view::Known;
 use crate::link::relay::{self, Port};
 use crate::zmtp::handshake::{self, HandshakeError, Keys};
 use crate::zmtp::tunnel;
@@ -33,10 +33,9 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// Round trips extend [`TIMEOUT`], but count only up to this length.
 const LONGEST_ROUND_TRIP: Duration = Duration::from_millis(2200);
 
-/// The extra time allowed for opening an encrypted connection to a member and sending one request.
-pub(super) fn travel_time(known: &Known) -> Duration {
-    5 * known.rtt.unwrap_or_default().min(LONGEST_ROUND_TRIP)
-}
+/// How long the data thread may take to report the round trips of its links. With the attempts of
+/// `/api/v1/reach`, this must stay below [`TIMEOUT`].
+const LINKS_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The maximum size of another node's answer.
 const ANSWER_BYTES: usize = 64 << 20;
@@ -47,6 +46,27 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many nodes are asked at the same time.
 const MAX_CONCURRENT: usize = 32;
 
+/// The last round trip of the link to each member.
+pub(super) struct RoundTrips(BTreeMap<Instance, Duration>);
+
+impl RoundTrips {
+    /// Asks the data thread. Knows no round trips if that thread stalls.
+    pub(super) async fn of_links(data: &DataHandle) -> Self {
+        let asked = data.ask(|driver: &Driver| driver.link_rtts());
+        let answer = tokio::time::timeout(LINKS_TIMEOUT, asked).await;
+        Self(answer.ok().flatten().unwrap_or_default())
+    }
+
+    /// The extra time allowed for opening an encrypted connection to a member and sending one
+    /// request. Gossip measures no answer that comes after its probe has ended, so `gossip_rtt` is
+    /// missing or outdated for a distant member.
+    pub(super) fn travel_time(&self, peer: Instance, gossip_rtt: Option<Duration>) -> Duration {
+        let link_rtt = self.0.get(&peer).copied();
+        let round_trip = gossip_rtt.max(link_rtt).unwrap_or_default();
+        5 * round_trip.min(LONGEST_ROUND_TRIP)
+    }
+}
+
 /// Another living member.
 #[derive(Clone)]
 pub(super) struct RemoteNode {
@@ -55,7 +75,7 @@ pub(super) struct RemoteNode {
     pub(super) client: String,
     /// How to send an encrypted request, if the mesh has a key.
     secret: Option<Secret>,
-    timeout: Duration,
+    gossip_rtt: Option<Duration>,
     instance: Instance,
     is_unreachable: bool,
     /// The data thread, which knows whether the link to the member is relayed.
@@ -94,7 +114,7 @@ impl Shared {
         let credentials = token.zip(self.guard.borrow().to_nodes());
         let mut others: Vec<RemoteNode> = others
             .map(|(observed, member)| RemoteNode {
-                timeout: TIMEOUT + travel_time(observed),
+                gossip_rtt: observed.rtt,
                 instance: Instance(member.nonce),
                 is_unreachable: member.standby() == Some(Standby::Unreachable),
                 data: self.data.clone(),
@@ -145,11 +165,18 @@ async fn ask_for<T: DeserializeOwned>(
     path: &str,
 ) -> Result<T, String> {
     let address = &other.client;
-    let answer = ask(address, Some(other), method, path, other.timeout).await?;
+    let timeout = other.timeout().await;
+    let answer = ask(address, Some(other), method, path, timeout).await?;
     parse(address, answer)
 }
 
 impl RemoteNode {
+    /// How long a request to this member may take.
+    async fn timeout(&self) -> Duration {
+        let round_trips = RoundTrips::of_links(&self.data).await;
+        TIMEOUT + round_trips.travel_time(self.instance, self.gossip_rtt)
+    }
+
     /// The address and port for requests: the link port if the mesh has a key, otherwise the client
     /// port.
     fn route(&self) -> (&str, Port) {
@@ -185,6 +212,7 @@ impl RemoteNode {
     /// The body of a successful GET. The body may contain a large message.
     pub(super) async fn get(&self, path: &str) -> Option<Bytes> {
         let address = &self.client;
+        let timeout = self.timeout().await;
         let answer = exchange(
             address,
             Some(self),
@@ -193,7 +221,7 @@ impl RemoteNode {
             Bytes::new(),
             MAX_BYTES,
         );
-        let (status, body) = with_timeout(self.timeout, address, answer).await.ok()?;
+        let (status, body) = with_timeout(timeout, address, answer).await.ok()?;
         (status == StatusCode::OK).then(|| body.into())
     }
 
@@ -327,7 +355,13 @@ pub(super) async fn forward_to_node(
     };
 
     let method = request.method().clone();
-    match ask(&other.client, Some(&other), method, &rest, other.timeout).await {
+    let mut timeout = other.timeout().await;
+    if rest == "/api/v1/reach" {
+        // That member answers only after it has tried the most distant one.
+        timeout += longest_travel_time(&shared).await;
+    }
+
+    match ask(&other.client, Some(&other), method, &rest, timeout).await {
         Ok((status, body)) => {
             let kind = if body.starts_with(b"{") {
                 "application/json"
@@ -338,6 +372,14 @@ pub(super) async fn forward_to_node(
         }
         Err(error) => (StatusCode::BAD_GATEWAY, format!("{error}\n")).into_response(),
     }
+}
+
+/// The travel time to the most distant living member.
+async fn longest_travel_time(shared: &Shared) -> Duration {
+    let round_trips = RoundTrips::of_links(&shared.data).await;
+    let others = shared.living_others().into_iter();
+    let times = others.map(|it| round_trips.travel_time(it.instance, it.gossip_rtt));
+    times.max().unwrap_or_default()
 }
 
 /// Splits a URI into its `node` parameter, and the path and query without that parameter.
@@ -373,6 +415,24 @@ pub(super) fn with_query(path: &str, pairs: &[(impl AsRef<str>, impl AsRef<str>)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_travel_time_follows_the_longer_round_trip_of_gossip_and_link() {
+        let peer = Instance(2);
+        let travel_ms = |gossip_ms: Option<u64>, link_ms: Option<u64>| {
+            let link = link_ms.map(|it| (peer, Duration::from_millis(it)));
+            let round_trips = RoundTrips(link.into_iter().collect());
+            let gossip_rtt = gossip_ms.map(Duration::from_millis);
+            round_trips.travel_time(peer, gossip_rtt).as_millis()
+        };
+
+        assert_eq!(travel_ms(None, Some(1500)), 7500, "a distant member");
+        assert_eq!(travel_ms(Some(1), Some(1500)), 7500, "a line that slowed");
+        assert_eq!(travel_ms(Some(300), Some(100)), 1500);
+        assert_eq!(travel_ms(Some(300), None), 1500, "no link");
+        assert_eq!(travel_ms(None, None), 0);
+        assert_eq!(travel_ms(None, Some(60_000)), 11_000, "the limit");
+    }
 
     #[test]
     fn the_node_name_is_removed_from_the_query_and_the_rest_stays() {
