@@ -274,3 +274,25 @@ fn an_unreachable_node_stops_on_its_disk_and_acks_nothing() {
         assert_eq!(mesh.waiting_tasks(), 2 * NAMES);
     }
 }
+
+#[test]
+fn a_drain_with_stalled_links_reports_that_the_mesh_runs_without_its_data() {
+    let mut mesh = Mesh::start_with(3, |plan| plan.disks = DiskPlan::everywhere(3));
+    mesh.send_to_all("$zmesh.publish", "value");
+    set_narrow(&mut mesh, 2, true);
+    send_large(&mut mesh, 3);
+    mesh.run(15.0);
+    assert_eq!(states(&mesh)[2], (2, Some(Standby::Unreachable)));
+
+    let last = ProcessId(3);
+    mesh.0.leave(last);
+    let end = mesh.0.now + Duration::from_secs(40);
+    let mut reported = (false, 0);
+    while mesh.0.ids().contains(&last) {
+        let node = mesh.node(last);
+        let unmoved = node.life.unmoved(&node.core);
+        reported = (unmoved.is_on_disk, unmoved.running_members);
+        assert!(mesh.0.step(end));
+    }
+    assert_eq!(reported, (true, 2));
+}

@@ -24,6 +24,9 @@ const UNFINISHED_MOVE: &str = "\
 If it has a data-dir, its acked tasks and values stay there. Start it again with a longer
 drain-timeout, and stop no other node until `zmesh check` is OK.";
 
+const KEEP_FOLDER: &str = "\
+keep its data folder until it has run again, and has handed them to another node";
+
 const EXAMPLES: &str = "\
 Examples:
   zmesh drain                          the node at 127.0.0.1:5555
@@ -32,7 +35,8 @@ Examples:
 
 The node drains as after SIGTERM or Ctrl-C: it hands its data to other nodes, and waits for running
 jobs and slow subscribers. Only then does it disconnect its clients, and exit. The node's setting
---drain-timeout limits the time. Exit code 0: nothing was dropped or left. 1: something was.
+--drain-timeout limits the time. Exit code 0: nothing was dropped or left. 1: something was,
+or members keep running that could not take the data on its disk. Then keep its data folder.
 Abandoned jobs, requests and edges are listed, and do not change the exit code.";
 
 /// `zmesh drain`
@@ -43,8 +47,7 @@ pub(crate) struct DrainArgs {
     ask: AskArgs,
 }
 
-/// Drains one node, and prints its progress until it ends. The outcome is negative if the drain is
-/// incomplete or loses data.
+/// Drains one node, and prints its progress until it ends.
 pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     if args.ask.target.has_several() {
         bail!("this stops one node: name exactly one with --node");
@@ -68,16 +71,20 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     output::print(&if args.ask.json {
         body
     } else {
-        summary(&report) + &describe_abandoned(&report)
+        summary(&report) + &describe_disk(&report) + &describe_abandoned(&report)
     })?;
 
-    let nothing_lost =
-        report.state == "drained" && report.topics == 0 && report.dropped_messages.is_empty();
-    Ok(if nothing_lost {
+    Ok(if has_succeeded(&report) {
         Outcome::Done
     } else {
         Outcome::Negative
     })
+}
+
+/// Whether the drain is complete, has lost no data, and has left none that running members lack.
+fn has_succeeded(report: &Drain) -> bool {
+    let nothing_lost = report.topics == 0 && report.dropped_messages.is_empty();
+    report.state == "drained" && nothing_lost && report.running_members == 0
 }
 
 fn read(node: &Address, answer: Answer) -> Result<(String, Drain)> {
@@ -186,6 +193,19 @@ fn summary(report: &Drain) -> String {
     lines.join("\n")
 }
 
+/// Two lines about the data that no other node has taken, if it stays on the node's disk.
+fn describe_disk(report: &Drain) -> String {
+    if !report.on_disk {
+        return String::new();
+    }
+
+    let reason = match report.running_members {
+        0 => "no other node took them".into(),
+        count => format!("{} could not take them", counted(count, "running member")),
+    };
+    format!("\n  its tasks and values stay on its disk, because {reason}\n  {KEEP_FOLDER}")
+}
+
 /// A line for each kind of work that the drain has given up.
 fn describe_abandoned(report: &Drain) -> String {
     let counts = [
@@ -255,6 +275,26 @@ mod tests {
             ..Drain::default()
         };
         assert_eq!(summary(&report), "n1 drained in 0.4 s: 0 messages dropped");
+    }
+
+    #[test]
+    fn data_on_the_disk_is_named_and_fails_the_drain_only_beside_running_members() {
+        for (running_members, reason) in [
+            (0, "because no other node took them"),
+            (2, "because 2 running members could not take them"),
+        ] {
+            let report = Drain {
+                state: "drained".into(),
+                on_disk: true,
+                running_members,
+                ..Drain::default()
+            };
+            let text = describe_disk(&report);
+            assert!(text.contains(reason), "{text}");
+            assert!(text.contains("keep its data folder"), "{text}");
+            assert_eq!(has_succeeded(&report), running_members == 0);
+        }
+        assert_eq!(describe_disk(&Drain::default()), "");
     }
 
     #[test]

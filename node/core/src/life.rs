@@ -12,7 +12,7 @@ mod timers;
 use zmesh_gossip::{Role, Standby};
 
 use self::drain::Drain;
-pub use self::drain::{Abandoned, Connections};
+pub use self::drain::{Abandoned, Connections, Unmoved};
 pub use self::fitness::Reach;
 use self::fitness::{DEAF, Fitness};
 use self::members::Members;
@@ -74,6 +74,8 @@ pub struct Life {
     role: Role,
     /// The encoded topic rules that this node has last announced by gossip.
     rules: Vec<u8>,
+    /// What the drain had not handed off at its last step. Later news of members changes nothing.
+    unmoved_at_end: Option<Unmoved>,
     check_at: Time,
 }
 
@@ -87,6 +89,7 @@ impl Life {
             fitness: Fitness::new(is_weightless),
             role: Role::default(),
             rules: Vec::new(),
+            unmoved_at_end: None,
             check_at: Time::ZERO,
         }
     }
@@ -167,6 +170,10 @@ impl Life {
             }
             _ => self.advance_join(core, now),
         });
+        if event == Some(Event::Drain(Act::Leave)) {
+            self.unmoved_at_end = Some(self.unmoved(core));
+        }
+
         self.check_at = match (&self.phase, event) {
             (_, Some(_)) => now,
             (Phase::Running, None) => now + FITNESS_CHECK_EVERY,
@@ -204,6 +211,26 @@ impl Life {
         match &self.phase {
             Phase::Draining(drain) => drain.abandoned(core),
             _ => Abandoned::default(),
+        }
+    }
+
+    /// What a draining node has not handed off if it ends now, or had not at its last step.
+    pub fn unmoved(&self, core: &Core) -> Unmoved {
+        if let Some(unmoved) = self.unmoved_at_end {
+            return unmoved;
+        }
+        if !core.leaves_data_on_disk() {
+            return Unmoved::default();
+        }
+
+        // Ask gossip's records, because the core of an unreachable node counts all peers as dead.
+        let is_member = |it: &Instance| core.mesh().state_of(*it).standing().is_current();
+        let unlinked = &self.fitness.reach.unlinked;
+        let heard = unlinked.iter().copied().filter(is_member);
+        let members = self.members.as_ref();
+        Unmoved {
+            is_on_disk: true,
+            running_members: members.map_or(0, |it| it.count_running(heard)),
         }
     }
 

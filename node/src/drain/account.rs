@@ -201,6 +201,16 @@ pub(super) fn log_result(report: &report::Drain) {
         );
     }
 
+    if report.running_members > 0 {
+        tracing::warn!(
+            running_members = report.running_members,
+            "its tasks and values were not handed off, and the mesh runs without them: keep its \
+             data folder, repair its links, and start it again"
+        );
+    } else if report.on_disk {
+        tracing::info!("no other node took its tasks and values: keep its data folder");
+    }
+
     if report.state == "cut_short" {
         let reasons = by_reason(report);
         tracing::warn!(

@@ -1,5 +1,6 @@
 //! Decides whether a drain has succeeded.
 
+use zmesh_core::life::Unmoved;
 use zmesh_core::stats::Amount;
 
 use crate::driver::Driver;
@@ -25,21 +26,31 @@ pub(super) struct Ending {
     pub(super) has_intact_disk: bool,
     /// The topics whose last values end with this node.
     pub(super) abandoned_topics: usize,
+    pub(super) unmoved: Unmoved,
 }
 
 impl Ending {
     /// The facts that the core knows.
     pub(super) fn of(driver: &Driver) -> Self {
+        let unmoved = driver.unmoved();
         driver.read(|core| Self {
             is_alone: core.mesh().live().is_empty(),
             has_intact_disk: core.mesh().has_intact_disk(),
             abandoned_topics: core.values().topics_abandoned(),
+            unmoved,
             ..Self::default()
         })
     }
 
     /// Judges the drain, and reduces the tasks and topics in `report` to those that are at risk.
+    /// Notes there whether data stays on the disk. That is no failure of the node, because a
+    /// service manager would then restart it.
     pub(super) fn judge(self, report: &mut report::Drain) -> Verdict {
+        if self.unmoved.is_on_disk && !self.is_disk_lost {
+            report.on_disk = true;
+            report.running_members = self.unmoved.running_members as u64;
+        }
+
         // The last step has confirmed that all data is safe. If another node has left since, this
         // node has reactivated its parked copies, but they stay on its disk.
         if self.is_complete && self.has_intact_disk && !self.is_disk_lost {
@@ -94,6 +105,20 @@ mod tests {
     #[test]
     fn copies_that_return_after_the_last_step_are_not_lost() {
         assert_eq!(judge(|_| {}), (Verdict::Drained, 0));
+    }
+
+    #[test]
+    fn data_that_stays_on_the_disk_is_reported_and_is_no_failure_of_the_node() {
+        let mut ending = Ending {
+            is_complete: true,
+            has_intact_disk: true,
+            ..Ending::default()
+        };
+        ending.unmoved.is_on_disk = true;
+        ending.unmoved.running_members = 2;
+        let mut report = report::Drain::default();
+        assert_eq!(ending.judge(&mut report), Verdict::Drained);
+        assert_eq!((report.on_disk, report.running_members), (true, 2));
     }
 
     #[test]

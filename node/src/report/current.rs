@@ -347,6 +347,13 @@ pub struct Drain {
     /// What the drain has abandoned. Only the final report counts this.
     #[serde(default)]
     pub abandoned: Abandoned,
+    /// Whether tasks or values stay on the node's disk, because no other node could take them. Only
+    /// the final report says this.
+    #[serde(default)]
+    pub on_disk: bool,
+    /// With `on_disk`, the members that keep running, although they could not take that data.
+    #[serde(default)]
+    pub running_members: u64,
 }
 
 /// What a drain has stopped waiting for.

@@ -24,6 +24,13 @@ impl Core {
             .is_drained(&self.base.context, &self.base.patterns)
     }
 
+    /// Whether this draining node has tasks or values that stay on its disk, because no other node
+    /// can take them. A disk that is not restored yet may have some.
+    pub(crate) fn leaves_data_on_disk(&self) -> bool {
+        let has_data = self.queues().held_bytes() > 0 || self.values().stats().topics > 0;
+        self.mesh().stops_on_disk() && (has_data || self.is_restoring())
+    }
+
     /// Whether this node is still removing the data that it has handed off.
     pub(crate) fn is_erasing(&self) -> bool {
         self.mesh().has_successor() && (self.queues().has_bulk_work() || !self.is_disk_drained())

@@ -49,6 +49,17 @@ pub struct Abandoned {
     pub edges: usize,
 }
 
+/// Whether a drain ends without a hand-off, and whether the mesh continues without that data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unmoved {
+    /// This node has tasks or values that stay on its disk, because no other node can take them.
+    pub is_on_disk: bool,
+    /// The members that keep running, although they could not take that data. Silent members do
+    /// not count, because this node may be the last one.
+    pub running_members: usize,
+}
+
 /// The state of a draining node.
 ///
 /// Invariant: when the drain waits for clients' work or for other draining nodes, it ignores work

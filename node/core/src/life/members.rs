@@ -60,6 +60,20 @@ impl Members {
         all.len()
     }
 
+    /// Counts the other members that keep running: they are live or their gossip is still `heard`,
+    /// and they have not announced a drain.
+    pub(super) fn count_running(&self, heard: impl Iterator<Item = Instance>) -> usize {
+        let mut all: BTreeSet<Instance> = heard.collect();
+        for (instance, member) in &self.others {
+            if member.leaving {
+                all.remove(instance);
+            } else {
+                all.insert(*instance);
+            }
+        }
+        all.len()
+    }
+
     /// The other members that have joined and are not draining, with their roles. Each owns
     /// partitions, or is on standby and would own them as a last resort.
     pub(super) fn staying(&self) -> impl Iterator<Item = (Instance, Role)> {

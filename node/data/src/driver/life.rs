@@ -1,7 +1,7 @@
 //! Runs the node's [`Life`](zmesh_core::life::Life), and passes its events to the other threads.
 
 use zmesh_core::core::{Core, Move};
-use zmesh_core::life::{Abandoned, Event};
+use zmesh_core::life::{Abandoned, Event, Unmoved};
 use zmesh_core::mesh::{Time, Topology};
 use zmesh_gossip::{Role, Standby};
 
@@ -37,6 +37,11 @@ impl Driver {
         let mut abandoned = self.read(|core| self.life.borrow().abandoned(core));
         abandoned.requests += self.draining.crossed.get();
         abandoned
+    }
+
+    /// Whether the drain leaves data on this node's disk, and which members run without that data.
+    pub fn unmoved(&self) -> Unmoved {
+        self.read(|core| self.life.borrow().unmoved(core))
     }
 
     /// Polls the node's life cycle until it has no more events, and acts on each of them.

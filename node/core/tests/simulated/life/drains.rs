@@ -2,9 +2,10 @@
 
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::disk::Rows;
-use zmesh_core::life::{Act, Connections, Event};
-use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::life::{Act, Connections, Event, Reach};
+use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Output;
+use zmesh_gossip::{Member, Role, Standby, State};
 
 use super::{Node, beside_disk};
 use crate::mesh::Edge;
@@ -54,6 +55,12 @@ impl Node {
                 self.core.handle_synced(self.now);
             }
         }
+    }
+
+    /// Whether the drain leaves data on the disk, and how many members run without that data.
+    fn unmoved(&self) -> (bool, usize) {
+        let unmoved = self.life.unmoved(&self.core);
+        (unmoved.is_on_disk, unmoved.running_members)
     }
 
     fn send(&mut self, client: ClientId, frames: &[&[u8]]) {
@@ -129,4 +136,58 @@ fn publishers_stay_connected_while_the_disk_is_busy() {
     node.core.handle_synced(node.now);
     (node.syncs, node.is_writing) = (true, false);
     assert!(node.drain(1).contains(&Act::CloseSenders));
+}
+
+fn set_unreachable(member: &mut Member) {
+    member.set_role(Role::new(false, Some(Standby::Unreachable), 0));
+}
+
+#[test]
+fn an_unreachable_node_reports_the_members_that_run_without_its_data() {
+    let (mut node, _) = Node::with_job();
+    node.members.extend([member(2), member(3)]);
+    set_unreachable(&mut node.members[0]);
+    node.leave(1);
+    assert!(node.drain(40).contains(&Act::Leave));
+    assert_eq!(node.unmoved(), (true, 2));
+
+    node.leave(3);
+    assert_eq!(node.unmoved(), (true, 2), "the drain has ended");
+}
+
+#[test]
+fn only_members_that_are_known_to_keep_running_count_as_lacking_the_data() {
+    type Change = fn(&mut Member);
+    let cases: [(&str, Change, bool, (bool, usize)); 7] = [
+        ("takes over", |_| {}, false, (false, 0)),
+        ("is unreachable", set_unreachable, false, (true, 1)),
+        ("stops too", |it| it.leaving = true, false, (true, 0)),
+        ("stops unlinked", |it| it.leaving = true, true, (true, 0)),
+        ("has left", |it| it.state = State::Left, true, (true, 0)),
+        ("is silent", |it| it.state = State::Dead, false, (true, 0)),
+        ("only gossips", |it| it.state = State::Dead, true, (true, 1)),
+    ];
+    for (case, change, is_heard, expected) in cases {
+        let (mut node, _) = Node::with_job();
+        node.members.push(member(2));
+        change(&mut node.members[1]);
+        node.life.handle_reach(Reach {
+            unlinked: is_heard.then_some(Instance(2)).into_iter().collect(),
+            ..Reach::default()
+        });
+        node.leave(1);
+        assert_eq!(node.unmoved(), expected, "the other member {case}");
+    }
+}
+
+#[test]
+fn an_unreachable_node_without_data_leaves_nothing_on_its_disk() {
+    let mut node = Node::new(1);
+    node.core.open_disk(Rows::default(), node.now);
+    let mut node = node.join();
+    node.members.push(member(2));
+    set_unreachable(&mut node.members[0]);
+    node.leave(1);
+    assert!(node.core.mesh().stops_on_disk());
+    assert_eq!(node.unmoved(), (false, 0));
 }
