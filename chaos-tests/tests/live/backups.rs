@@ -5,7 +5,7 @@ use std::path::Path;
 
 use chaos_tests::live::socket::{connect, receive};
 use chaos_tests::live::stored::StoredMesh;
-use chaos_tests::live::wait::TIMEOUT;
+use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node, Options};
 use serde_json::{Value, json};
 
@@ -132,6 +132,31 @@ fn a_restore_keeps_the_limits_of_a_queue() {
     let target = Mesh::start_with(1, &["--work-queue", "jobs:tasks=3"]);
     let counts = restore(&target.nodes[0], file, &[]);
     assert_eq!(counts, json!([[3, 0, 0, 2], [0, 0, 0, 0]]));
+}
+
+#[test]
+fn a_restore_names_max_age_as_the_cause_of_a_refusal() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup");
+    let (file, source) = (file.to_str().unwrap(), Mesh::start(1));
+    let node = &source.nodes[0];
+    printed(node, &["push", "jobs", "task", "--ack"]);
+    wait::until_true("an old task", || {
+        let all: Value = serde_json::from_str(&printed(node, &["queues", "--json"])).unwrap();
+        all["queues"][0]["oldest_seconds"].as_f64() > Some(0.2)
+    });
+    printed(node, &["backup", file]);
+
+    // One of the two nodes must pass on the counts of the other.
+    let target = Mesh::start_with(2, &["--work-queue", "jobs:max-age=100ms"]);
+    for node in &target.nodes {
+        let output = run(node, &["restore", file]);
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        for part in ["0 added, 0 present, 0 finished, 1 refused", "`max-age`"] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
 }
 
 #[test]

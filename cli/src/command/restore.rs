@@ -13,7 +13,7 @@ use super::ask::AskArgs;
 use crate::confirm::Confirm;
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
-use crate::output::{self, thousands};
+use crate::output::{self, counted, thousands};
 use crate::stderr;
 use crate::transfer::{Clock, progress_bar, read, with_retries};
 
@@ -29,7 +29,8 @@ that was paused is paused again if it gets tasks, unless it was resumed lately. 
 the zmesh.redb of a stopped node, or one that a node has set aside as stale. After a crash, its
 zmesh.wal must lie beside it.
 
-Exit code 1 means that the mesh has refused some tasks or values.";
+Exit code 1 means that the mesh has refused some tasks or values, such as tasks that are older than
+the max-age of their queue.";
 
 /// `zmesh restore`
 #[derive(Debug, clap::Args)]
@@ -124,7 +125,14 @@ fn summary(all: &Restored, again: bool) -> String {
     if all.tasks.finished + all.topics.finished > 0 && !again {
         lines.push("Finished ones are done, purged, overwritten or deleted: see --again.".into());
     }
-    if all.tasks.refused > 0 {
+
+    if all.tasks.too_old > 0 {
+        let tasks = counted(all.tasks.too_old, "task");
+        lines.push(format!(
+            "Refused {tasks} older than the queue's `max-age`: raise it, and restore again."
+        ));
+    }
+    if all.tasks.refused > all.tasks.too_old {
         lines.push("Some queues are full: raise their limits or start workers, and repeat.".into());
     }
 
@@ -134,4 +142,35 @@ fn summary(all: &Restored, again: bool) -> String {
         );
     }
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_cause_of_a_refusal_gets_its_own_remedy() {
+        let old = "Refused 2 tasks older than the queue's `max-age`: raise it, and restore again.";
+        let full = "Some queues are full: raise their limits or start workers, and repeat.";
+        let cases: [(u64, u64, &[&str]); 4] = [
+            (0, 0, &[]),
+            (2, 2, &[old]),
+            (2, 0, &[full]),
+            (3, 2, &[old, full]),
+        ];
+        for (refused, too_old, remedies) in cases {
+            let mut all = Restored::default();
+            all.tasks.refused = refused;
+            all.tasks.too_old = too_old;
+            let text = summary(&all, false);
+            assert_eq!(Vec::from_iter(text.lines().skip(2)), remedies);
+        }
+    }
+
+    #[test]
+    fn the_counts_of_a_node_that_knows_no_too_old_are_read() {
+        let counts = r#"{"added": 1, "present": 0, "finished": 0, "refused": 2}"#;
+        let counts: Outcomes = serde_json::from_str(counts).unwrap();
+        assert_eq!((counts.refused, counts.too_old), (2, 0));
+    }
 }

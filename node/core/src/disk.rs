@@ -321,8 +321,12 @@ pub struct Outcomes {
     /// purged, overwritten or deleted.
     pub finished: u64,
     /// How many tasks or topics of the backup were refused, because their owner has no room, or no
-    /// `keep` rule for the topic.
+    /// `keep` rule for the topic, or because the task is too old.
     pub refused: u64,
+    /// How many of the `refused` tasks have reached their queue's `max-age`. They are a part of
+    /// `refused`, because a node of 0.2.2 repeats a restore until the other four counts add up.
+    #[serde(default)]
+    pub too_old: u64,
 }
 
 impl Restored {
@@ -336,6 +340,7 @@ impl Restored {
             own.present += other.present;
             own.finished += other.finished;
             own.refused += other.refused;
+            own.too_old += other.too_old;
         }
     }
 
@@ -451,6 +456,14 @@ impl Rows {
     pub(crate) fn next_sequence(&mut self) -> u64 {
         self.header.sequence += 1;
         self.header.sequence
+    }
+}
+
+impl TaskRow {
+    /// The task's age in milliseconds. `None` if it is not known, or the task is not due yet.
+    pub(crate) fn age_ms(&self, clocks: Clocks) -> Option<u64> {
+        let age = clocks.elapsed.checked_sub(self.entered_at);
+        age.filter(|_| self.entered_at > 0)
     }
 }
 

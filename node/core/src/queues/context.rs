@@ -38,7 +38,7 @@ use super::{DropReason, Limits};
 use crate::decisions::Decisions;
 use crate::memory::Budgets;
 use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time};
-use crate::names::Prefixes;
+use crate::names::{MESSAGES_OUTBOX, Prefixes, VALUES_OUTBOX};
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{Change, Message, TaskId, Verdict};
@@ -150,6 +150,14 @@ impl Context {
 
     pub(super) fn rule(&self, queue: &[u8]) -> &WorkQueueRule {
         self.rules.get(queue)
+    }
+
+    /// The queue's `max-age`, at which its waiting tasks are dropped. `None` if it is not set, or
+    /// if the queue is an edge's outbox for last values or published messages.
+    pub(super) fn max_age(&self, queue: &[u8]) -> Option<Time> {
+        let max = self.rule(queue).jobs.max_age;
+        let is_outbox = [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&queue);
+        if is_outbox { None } else { max }
     }
 
     /// Updates this node's view of the mesh, and drops the unsent messages for nodes that have

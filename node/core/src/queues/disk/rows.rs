@@ -72,16 +72,13 @@ pub(in crate::queues) fn task_pieces(
         for ((origin, number), row) in tasks {
             let id = TaskId { origin, number };
             let is_dead = row.notes.as_ref().is_some_and(|it| it.dead.is_some());
+            let age = row.age_ms(clocks);
             let notes = row.notes.into_iter().flat_map(|it| notes_of(*it, clocks));
             let retries = (row.retries > 0).then_some(Note::Retries(row.retries));
             piece
                 .notes
                 .extend(notes.chain(retries).map(|note| (id, note)));
 
-            let age = clocks
-                .elapsed
-                .checked_sub(row.entered_at)
-                .filter(|_| row.entered_at > 0);
             piece.ages.extend(age.map(|ms| (id, ms)));
             let task = Carried {
                 id,

@@ -78,6 +78,9 @@ impl QueueOwner {
     /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, tasks that are
     /// already finished are added under new ids. Returns the sequence number of the queue's latest
     /// change, so that the caller can wait until the tasks are replicated.
+    ///
+    /// A task that has reached the queue's `max-age` is refused. The queue would drop it and record
+    /// it as finished, so a restore with a higher `max-age` could not add it any more.
     pub(in crate::queues) fn add_backup(
         &mut self,
         context: &mut Context,
@@ -93,6 +96,7 @@ impl QueueOwner {
         }
 
         let copy = owned.map(|it| it.copy());
+        let max_age = context.max_age(queue);
         let mut new = Vec::new();
         let mut capacity = self.admission.capacity_of(context, &self.queues, queue);
         let mut open = copy.map_or(Amount::default(), |it| it.store.open());
@@ -117,11 +121,16 @@ impl QueueOwner {
                 is_due: false,
             };
 
+            let age = Time::from_millis(row.age_ms(clocks).unwrap_or(0));
+            let is_too_old = !is_dead && max_age.is_some_and(|max| age >= max);
             let lacks_room = !is_dead && capacity.is_full_with(open);
             if copy.is_some_and(|it| it.store.contains(id)) {
                 restored.tasks.present += 1;
             } else if is_finished(id) {
                 restored.tasks.finished += 1;
+            } else if is_too_old {
+                restored.tasks.refused += 1;
+                restored.tasks.too_old += 1;
             } else if !has_slot || lacks_room {
                 restored.tasks.refused += 1;
             } else {

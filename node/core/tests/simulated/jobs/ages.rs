@@ -1,15 +1,46 @@
 //! The age of a queue's oldest waiting task, and its limit.
 
+use zmesh_core::disk::Rows;
 use zmesh_core::mesh::Time;
-use zmesh_core::settings::JobRule;
+use zmesh_core::settings::{JobRule, WorkQueueRule};
 
 use super::{Jobs, QUEUE};
+
+/// The wall-clock time of a backup and of its restore.
+const WALL: Time = Time::from_secs(1_000_000);
 
 impl Jobs {
     fn age(&self) -> Option<u64> {
         let ages = self.mesh.nodes.values().map(|it| it.queues());
         let mut ages = ages.flat_map(|it| it.oldest(1, self.mesh.now));
         ages.next().map(|it| it.1.as_secs())
+    }
+
+    fn backup(&mut self) -> Rows {
+        let owner = self.owner;
+        let mesh = &mut self.mesh;
+        let page = mesh.at(owner, |it, now| it.read_backup(b"", Some(WALL), now));
+        page.unwrap().rows
+    }
+
+    fn set_max_age(&mut self, seconds: u64) {
+        let mut rule = WorkQueueRule::named(QUEUE);
+        rule.jobs.max_age = Some(Time::from_secs(seconds));
+        self.set_rules(&[rule]);
+        self.pass(1);
+    }
+
+    /// Returns the number of added, present, finished, refused and too old tasks.
+    fn restore(&mut self, backup: &Rows) -> [u64; 5] {
+        let mut part = backup.clone();
+        part.resume_at(WALL);
+        let owner = self.owner;
+        let mesh = &mut self.mesh;
+        let added = mesh.at(owner, |it, now| it.add_backup(part, false, now));
+        self.pass(1);
+
+        let it = added.restored.tasks;
+        [it.added, it.present, it.finished, it.refused, it.too_old]
     }
 }
 
@@ -88,4 +119,34 @@ fn a_task_that_has_grown_too_old_in_flight_is_not_redelivered() {
     jobs.pass(12);
     jobs.close(first);
     assert_eq!((jobs.read(second).len(), jobs.counts()), (0, [0; 4]));
+}
+
+#[test]
+fn a_restore_refuses_tasks_beyond_max_age_and_adds_them_once_it_is_raised() {
+    let mut source = Jobs::new();
+    let worker = source.worker(source.third, "1");
+    source.push(QUEUE, &["dead"]);
+    let id = source.ids(worker).remove(0);
+    source.send(worker, &["$zmesh.unwork", QUEUE]);
+    source.send(worker, &["$zmesh.reject", &id, "no"]);
+    let pusher = source.dealer(source.third);
+    source.send(pusher, &["$zmesh.push-later", "1", QUEUE, "900000", "late"]);
+    source.push(QUEUE, &["old"]);
+    source.pass(100);
+    source.push(QUEUE, &["young"]);
+    assert_eq!(source.counts(), [2, 1, 0, 1]);
+    let backup = source.backup();
+
+    let mut target = Jobs::new();
+    target.set_max_age(60);
+    assert_eq!(target.restore(&backup), [3, 0, 0, 1, 1]);
+    assert_eq!(target.counts(), [1, 1, 0, 1]);
+    // The end of a later task must not make the refused one count as finished.
+    let worker = target.worker(target.third, "1");
+    let id = target.ids(worker).remove(0);
+    target.send(worker, &["$zmesh.done", &id]);
+
+    target.set_max_age(600);
+    assert_eq!(target.restore(&backup), [1, 2, 1, 0, 0]);
+    assert_eq!(target.bodies(worker), ["old"]);
 }

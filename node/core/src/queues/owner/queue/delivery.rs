@@ -43,7 +43,7 @@ pub(super) fn give(
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
     let mut reserved = Vec::new();
     let attempts = context.rule(copy.name()).attempts;
-    let max_age = max_age::limit(context, copy);
+    let max_age = context.max_age(copy.name());
     let mut dropped = 0;
     let is_arriving = context.incoming.precedes(copy.name());
     let mut count = 0;

@@ -3,7 +3,6 @@
 use super::operations::is_waiting;
 use super::replicated::ReplicatedCopy;
 use crate::mesh::Time;
-use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::DropReason;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, Task};
@@ -32,7 +31,7 @@ impl Sweep {
     /// intervals, it also scans one more section of the queue for such tasks.
     pub(super) fn check(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         self.is_behind = false;
-        let Some(max) = limit(context, copy) else {
+        let Some(max) = context.max_age(copy.name()) else {
             return;
         };
 
@@ -62,14 +61,6 @@ impl Sweep {
             drop_tasks(context, copy, old);
         }
     }
-}
-
-/// The queue's `max-age`, at which its waiting tasks are dropped. `None` if it is not set, or if
-/// the queue is an edge's outbox for last values or published messages.
-pub(super) fn limit(context: &Context, copy: &ReplicatedCopy) -> Option<Time> {
-    let max = context.rule(copy.name()).jobs.max_age;
-    let is_outbox = [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
-    if is_outbox { None } else { max }
 }
 
 /// Drops these tasks because they are older than `max-age`: counts the drop, and records their ids
