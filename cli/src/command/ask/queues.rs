@@ -4,6 +4,7 @@ mod actions;
 mod bulk;
 mod change;
 mod save;
+mod show;
 mod tasks;
 
 use std::collections::BTreeSet;
@@ -97,7 +98,7 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
     match action {
         // A queue can be called `list` or `ls`. A script that asks for it must not get all queues.
         None if matches!(name, "list" | "ls") && !ask.json && !is_listed(ask, name)? => run(ask),
-        None => show_queue(ask, name),
+        None => show::print(ask, name),
         Some(Action::Settings(_)) => show_settings(ask, name),
         Some(Action::Purge(_)) => change::remove(args, name, Removal::WaitingTasks),
         Some(Action::Delete(_)) => change::remove(args, name, Removal::Queue),
@@ -216,73 +217,6 @@ fn find_queue(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
 
 fn exists(args: &AskArgs, name: &str) -> Result<bool> {
     Ok(find_queue(args, name)?.is_some())
-}
-
-fn show_queue(args: &AskArgs, name: &str) -> Result<Outcome> {
-    let Some((report, absent)) = find_queue(args, name)? else {
-        return Ok(Outcome::Negative);
-    };
-
-    // A node of 0.2.2 does not show its settings.
-    let owner = &report.queues[0].owner;
-    let applied = settings::fetch_from_owner(args.target.node(), owner, Subject::Queue(name)).ok();
-    output::print(&match (args.json, applied) {
-        (true, None) => serde_json::to_string(&report)?,
-        (true, Some(applied)) => {
-            let mut json = serde_json::to_value(&report)?;
-            json["settings"] = serde_json::to_value(applied.settings)?;
-            json.to_string()
-        }
-        (false, None) => describe(&report.queues),
-        (false, Some(applied)) => describe(&report.queues) + "\n\n" + &settings::table(&applied),
-    })?;
-    Ok(absent.report())
-}
-
-/// The counters and the workers of each queue, one per line.
-fn describe(queues: &[Queue]) -> String {
-    let mut lines = Vec::new();
-    for queue in queues {
-        let replica = match (&queue.copy, queue.copied) {
-            (None, _) if queue.disks > 0 => "none: there is no other node".into(),
-            (None, _) => {
-                "none: there is no other node, and its tasks are lost with this one".into()
-            }
-            (Some(replica), true) => format!("{replica}, complete"),
-            (Some(replica), false) => format!("{replica}, incomplete"),
-        };
-
-        let mut table = Table::new(&[("", Left), ("", Left)]);
-        let number = |count: u64| thousands(count);
-        for (what, value) in [
-            ("owner", queue.owner.clone()),
-            ("replica", replica),
-            ("disks", disks(queue)),
-            ("waiting", number(queue.ready)),
-            ("delayed", number(queue.delayed)),
-            ("in flight", number(queue.given)),
-            ("dead letters", number(queue.dead)),
-            ("uncommitted", number(queue.untaken)),
-            ("delivered", number(queue.given_total)),
-            ("redelivered", number(queue.again_total)),
-            ("done", number(queue.done_total)),
-        ] {
-            table.row([what.into(), value]);
-        }
-
-        if let Some(state) = unusual_state(queue) {
-            table.row(["state".into(), state]);
-        }
-        lines.push(table.to_string().trim_start().to_string());
-
-        for worker in &queue.workers {
-            lines.push(format!(
-                "worker {} at {}: {} of {} in flight",
-                worker.id, worker.node, worker.outstanding, worker.credit
-            ));
-        }
-    }
-    lines.join("\n")
 }
 
 /// Why the queue does not deliver as usual.
@@ -432,7 +366,7 @@ mod tests {
             ..Queue::default()
         };
         let report = Queues {
-            queues: vec![queue.clone()],
+            queues: vec![queue],
             silent: vec!["d".into()],
         };
         assert_eq!(
@@ -441,7 +375,5 @@ mod tests {
              thumbs  b      c          1,200          2     0     7        1  a\n\
              no response from d: their queues are missing"
         );
-        let text = describe(&[queue]);
-        assert!(text.contains("c, complete"), "{text}");
     }
 }
