@@ -100,7 +100,8 @@ fn format_trace(report: &Trace) -> String {
             Some(after) => format!("{} µs", thousands(after)),
             None => format!("-{} µs", thousands(start - hop.at_us)),
         };
-        table.row([after, hop.node.clone(), step(hop).into(), detail(hop)]);
+        let detail = detail(hop, report);
+        table.row([after, hop.node.clone(), step(hop).into(), detail]);
     }
 
     let mut lines = vec![
@@ -131,7 +132,7 @@ fn step(hop: &Hop) -> &str {
     }
 }
 
-fn detail(hop: &Hop) -> String {
+fn detail(hop: &Hop, report: &Trace) -> String {
     match hop.what.as_str() {
         "taken" if hop.to.is_empty() => "kept while its partition moves to another owner".into(),
         "taken" if hop.to == [hop.node.as_str()] => "at this node".into(),
@@ -140,9 +141,16 @@ fn detail(hop: &Hop) -> String {
         "served" => format!("to {}", hop.to.join(", ")),
         "delivered" if hop.clients == 1 => "to 1 subscriber".into(),
         "delivered" => format!("to {} subscribers", thousands(hop.clients.into())),
+        "done" if has_reached_nobody(report) => "no subscriber has received it".into(),
         "done" => "all subscribers have it".into(),
         _ => String::new(),
     }
+}
+
+/// A node that was not asked may have delivered the message.
+fn has_reached_nobody(report: &Trace) -> bool {
+    let is_delivery = |hop: &Hop| hop.what == "delivered" && hop.clients > 0;
+    report.errors.is_empty() && !report.hops.iter().any(is_delivery)
 }
 
 /// The result, and how to read the times.
@@ -237,6 +245,17 @@ mod tests {
             "1,200 µs  n1    done       all subscribers have it"
         );
         assert!(lines[6].starts_with("done after 1,200 µs by the clock of n1"));
+    }
+
+    #[test]
+    fn a_trace_without_subscribers_claims_no_delivery() {
+        let report = Trace {
+            done: true,
+            hops: vec![hop("n1", "served", 10, &[]), hop("n1", "done", 20, &[])],
+            ..Trace::default()
+        };
+        let shown = format_trace(&report);
+        assert!(shown.contains("no subscriber has received it"), "{shown}");
     }
 
     #[test]
