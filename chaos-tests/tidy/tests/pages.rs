@@ -12,20 +12,30 @@ const WORDS_PER_MINUTE: usize = 200;
 
 /// The places that alerts, error messages, settings files and the chart of a release name.
 /// The tests of the alerts check the sections of the runbook.
-const RELEASED: [&str; 16] = [
+const RELEASED: [&str; 26] = [
+    "concepts.md#minimum-copies",
     "configuration.md",
     "disks.md",
     "edges.md",
+    "edges.md#acked-messages",
+    "failing-jobs.md#when-every-task-fails",
     "from-plain-zeromq.md",
+    "from-plain-zeromq.md#durable-subscribers",
     "groups.md",
     "limits.md",
+    "monitoring.md#alerts-for-work-queues",
+    "monitoring.md#mute-a-finding",
     "operations.md#add-volumes",
     "operations.md#give-a-running-mesh-a-key",
     "operations.md#kubernetes",
+    "operations.md#large-backlogs",
     "operations.md#size",
+    "publish-subscribe.md#idempotency-keys",
     "python.md",
     "runbook.md",
+    "security.md#http",
     "security.md#replace-a-key",
+    "security.md#secure-a-running-mesh",
     "three-hosts.md",
     "tunnels.md",
     "work-queues.md",
