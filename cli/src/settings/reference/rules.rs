@@ -236,11 +236,11 @@ fn work_queue_table() -> Table {
     keys.splice(subjects..subjects, retry_keys(&rule));
     Table {
         title: "Work queues",
-        in_file: &["name = \"thumbs\"", "time = \"2m\"", "attempts = 3"],
-        in_flag: "thumbs:time=2m:attempts=3",
+        in_file: &["name = \"thumbs\"", "time = \"2m\""],
+        in_flag: "thumbs:time=2m",
         flag_details: "For all queues whose names begin with `img.`, write \
                        `--work-queue prefix=img.:time=2m`. For a group, write `--work-queue \
-                       group=billing:attempts=3`. Separate several rules with commas.",
+                       group=billing:time=2m`. Separate several rules with commas.",
         accepted: [WorkQueueRule::SUBJECTS, WorkQueueRule::KEYS].concat(),
         keys,
     }
