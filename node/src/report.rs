@@ -10,6 +10,7 @@ mod clients;
 pub mod current;
 mod differences;
 mod findings;
+mod groups;
 mod jobs;
 mod mesh;
 mod queues;
@@ -30,6 +31,7 @@ pub use zmesh_data::report::{
 
 pub use self::backups::{BackupNode, BackupPage, BackupPlan};
 pub use self::differences::Differences;
+pub use self::groups::Group;
 pub use self::mesh::{
     Events, Explain, ExplainNode, Hop, LastDrop, Latency, Mesh, MeshNode, Overview, Reach,
     ReachAttempt, RequestStep, RequestTrace, Topic, Topics, Trace,

@@ -8,7 +8,10 @@ use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{Message, connect, publisher, receive, refuses_all};
 use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node};
+use serde_json::Value;
 use zmesh_node::report;
+
+use crate::jobs::{printed, run};
 
 fn text(frame: &[u8]) -> String {
     String::from_utf8_lossy(frame).into_owned()
@@ -292,4 +295,35 @@ fn a_member_on_the_command_line_with_a_count_returns_the_other_messages() {
         .unwrap();
     let next = receive(&keeper, TIMEOUT).expect("the next message");
     assert_eq!((&next[2][..], next[0].contains(&b'.')), (&b"8"[..], false));
+}
+
+#[test]
+fn a_queue_shows_how_long_its_group_still_collects() {
+    const QUEUE: &str = "$group.billing ORDER.";
+    let mesh = Mesh::start_with(2, &["--work-queue=group-prefix=:absence=24h"]);
+    // The absence runs at the other node.
+    let node = &mesh.nodes[0];
+    let group = || {
+        let output = run(node, &["queue", QUEUE, "--json"]);
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        report["group"].clone()
+    };
+    let consumer = member(&mesh.nodes[1], "ORDER.", "billing", &["1"]);
+    wait::until_true("the consumer", || group()["state"] == "attended");
+
+    drop(consumer);
+    let left = wait::until("the absence", || group()["absence_left_seconds"].as_f64());
+    assert!(left > 0.0 && left <= 86_400.0, "{left}");
+    // An empty queue may have gone, so only the text is certain, and not the exit code.
+    let is_shown = || {
+        let text = text(&run(node, &["queue", QUEUE]).stdout);
+        text.contains("yes, without a consumer for another")
+    };
+    wait::until_true("the line of an empty group", is_shown);
+
+    printed(node, &["pub", "ORDER.new", "17", "--ack"]);
+    wait::until_true("the backlog", || {
+        node.queues().iter().any(|it| it.ready == 1)
+    });
+    wait::until_true("the line of a group with a backlog", is_shown);
 }

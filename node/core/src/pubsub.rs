@@ -45,6 +45,7 @@ mod timers;
 
 pub(crate) use self::catch_up::reader::Reader;
 pub(crate) use self::interest::absent::no_credit_mark;
+pub use self::interest::known::GroupState;
 pub(crate) use self::interest::prefixes::PrefixIndex;
 pub use self::interest::subscriptions::SubscribeError;
 pub use self::limits::Limits;

@@ -8,6 +8,7 @@ mod drain;
 pub(super) mod edges;
 mod explain;
 mod forget;
+mod groups;
 pub(super) mod mesh;
 mod missing;
 mod operations;
@@ -81,6 +82,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/stream", get(stream))
         .route("/api/v1/explain", get(explain))
         .route("/api/v1/services", get(services))
+        .route("/api/v1/group", get(groups::group))
         .route("/api/v1/edges", get(edges::list).delete(edges::forget))
         .route("/api/v1/request", get(request).post(web::request))
         .route("/api/v1/subscribe", get(web::subscribe))
@@ -164,6 +166,7 @@ fn forwardable_routes(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/services-here", get(services_here))
         .route("/api/v1/request-here", get(request_here))
         .route("/api/v1/queues-here", get(queues_here))
+        .route("/api/v1/group-here", get(groups::group_here))
         .route("/api/v1/dead-tasks-here", get(dead::here).post(bulk::here))
         .route("/api/v1/bulk-here", post(bulk::here))
         .route("/api/v1/dead-task-here", get(dead::part_here))

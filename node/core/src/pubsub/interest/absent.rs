@@ -95,6 +95,13 @@ struct Absence {
     suspended_for: Time,
 }
 
+impl Absence {
+    /// How long the group `name` waits in all, including the time for which the wait was suspended.
+    fn length(&self, rules: &Option<RuleSet<WorkQueueRule>>, name: &[u8]) -> Time {
+        absence_of(rules, name, self.has_credit).unwrap_or(ABSENCE) + self.suspended_for
+    }
+}
+
 /// The groups that keep collecting messages while they wait for their clients to return.
 ///
 /// Invariant: this node holds one subscription for each waiting group. It also holds one for each
@@ -210,6 +217,13 @@ impl AbsentMembers {
         }
     }
 
+    /// How much longer a group waits for its absent clients, if it is waiting.
+    pub(super) fn time_left(&self, name: &[u8], awake: Awake) -> Option<Time> {
+        let group = self.groups.get(name)?;
+        let passed = awake.since(group.since.unwrap_or(awake));
+        Some(group.length(&self.rules, name).saturating_sub(passed))
+    }
+
     /// Returns the groups whose clients have not returned in time, each with whether those clients
     /// acked messages. For clients that acked, the wait is extended up to a limit while this node
     /// `is_cut_off`, because it could not see them return at another node.
@@ -221,8 +235,8 @@ impl AbsentMembers {
                 if is_cut_off && group.has_credit {
                     group.suspended_for = MAX_ABSENCE_SUSPENSION.min(group.suspended_for + tick);
                 }
-                let time = absence_of(&self.rules, name, group.has_credit).unwrap_or(ABSENCE);
-                let end = *group.since.get_or_insert(awake) + time + group.suspended_for;
+                let length = group.length(&self.rules, name);
+                let end = *group.since.get_or_insert(awake) + length;
                 (end <= awake).then(|| (name.clone(), group.has_credit))
             })
             .collect()

@@ -4,7 +4,41 @@ use super::absent::{Departure, has_credit, no_credit_mark};
 use super::expired::{EXPIRED, announcement};
 use super::groups::departure;
 use super::prefixes::PrefixIndex;
-use crate::names::groups::GROUP;
+use crate::names::groups::{GROUP, parts};
+
+/// Whether one prefix of a group collects messages, and why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GroupState {
+    /// It has clients.
+    Attended,
+    /// It has no clients, and collects messages until its absence ends.
+    Absent,
+    /// It has ended, but a shorter prefix of the group collects its messages.
+    Covered,
+    /// Its clients acked their messages, and have not returned in time.
+    Expired,
+    /// It never existed, was deleted, or has ended with clients that did not ack.
+    Unknown,
+}
+
+impl GroupState {
+    /// Whether the prefix's queue gets new messages.
+    pub fn is_collecting(self) -> bool {
+        matches!(self, Self::Attended | Self::Absent)
+    }
+
+    /// The name of the state in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Attended => "attended",
+            Self::Absent => "absent",
+            Self::Covered => "covered",
+            Self::Expired => "expired",
+            Self::Unknown => "unknown",
+        }
+    }
+}
 
 /// The groups of the mesh, as the subscriptions of all nodes show them.
 #[derive(Clone, Copy)]
@@ -49,6 +83,29 @@ impl KnownGroups<'_> {
     /// if the group waits for such a client to return, or has expired during that wait.
     pub(crate) fn is_durable(&self, name: &[u8]) -> bool {
         has_credit(self.nodes, name) || self.has_expired(name)
+    }
+
+    /// The state of the group's prefix that has the queue `name`.
+    pub(in crate::pubsub) fn state(&self, name: &[u8]) -> GroupState {
+        let Some((_, prefix)) = parts(name) else {
+            return GroupState::Unknown;
+        };
+        if !self.nodes.ids_of(name).is_empty() {
+            return match departure(self.nodes, name) {
+                None => GroupState::Attended,
+                Some(_) => GroupState::Absent,
+            };
+        }
+
+        let stem = &name[..name.len() - prefix.len()];
+        let siblings = self.nodes.beginning_with(stem);
+        if siblings.iter().any(|it| name.starts_with(it)) {
+            GroupState::Covered
+        } else if self.has_expired(name) {
+            GroupState::Expired
+        } else {
+            GroupState::Unknown
+        }
     }
 
     pub(in crate::pubsub) fn has_expired(&self, name: &[u8]) -> bool {

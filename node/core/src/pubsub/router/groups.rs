@@ -12,7 +12,7 @@ use crate::names::{MAX_PREFIX_BYTES, Prefixes};
 use crate::pubsub::DropReason;
 use crate::pubsub::interest::absent::{Orphan, no_credit_mark};
 use crate::pubsub::interest::expired::{announcement, name_in};
-use crate::pubsub::interest::known::KnownGroups;
+use crate::pubsub::interest::known::{GroupState, KnownGroups};
 use crate::pubsub::publish::origin::{Replay, Unheard};
 use crate::pubsub::remote::members::Members;
 use crate::settings::WorkQueueRule;
@@ -29,6 +29,17 @@ impl Router {
     /// absent for too long. Only groups whose clients ack their messages are listed.
     pub fn expired_groups(&self) -> impl Iterator<Item = &[u8]> {
         self.subscriptions.expired_groups()
+    }
+
+    /// Whether any node collects messages for the group's queue `name`, and why.
+    pub fn group_state(&self, name: &[u8]) -> GroupState {
+        self.groups().state(name)
+    }
+
+    /// How much longer this node collects messages for the absent clients of the group's queue
+    /// `name`. Each node has its own absence, and the group collects until the last one ends.
+    pub fn absence_left(&self, name: &[u8]) -> Option<Time> {
+        self.subscriptions.absence_left(&self.context, name)
     }
 
     /// The queues of the groups with several prefixes, and whether each has members.

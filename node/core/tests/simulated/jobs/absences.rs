@@ -1,6 +1,7 @@
 //! A group collects messages for its absence, however its members have gone.
 
 mod expiry;
+mod states;
 
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{Instance, Time};

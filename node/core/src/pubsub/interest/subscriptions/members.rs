@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{SubscribeError, Subscriptions};
-use crate::mesh::ClientId;
+use crate::mesh::{ClientId, Time};
 use crate::names::MAX_PREFIX_BYTES;
 use crate::names::groups::GROUP;
 use crate::output::{Inner, Output};
@@ -206,6 +206,10 @@ impl Subscriptions {
                 self.founders.insert((client, name));
             }
         }
+    }
+
+    pub(crate) fn absence_left(&self, context: &Context, name: &[u8]) -> Option<Time> {
+        self.absent.time_left(name, context.awake_time())
     }
 
     pub(crate) fn expired_groups(&self) -> impl Iterator<Item = &[u8]> {
