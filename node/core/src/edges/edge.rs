@@ -55,7 +55,7 @@ use self::outboxes::Outboxes;
 use self::proxies::Proxies;
 use self::requests::Requests;
 use self::rules::EdgeRules;
-use self::sessions::Sessions;
+use self::sessions::{Route, Sessions};
 pub use self::status::UplinkStatus;
 use self::topics::HeldTopics;
 use self::uplink::Uplink;
@@ -225,10 +225,11 @@ impl Edge {
             self.name.clone_from(name);
             self.rules.apply_hub_rules(context, &terms.topics);
         }
-        self.sessions.set_route(
-            holder.map(|(node, (_, terms))| (node, Rc::new(terms.clone()))),
-            context.now,
-        );
+        let route = holder.map(|(node, (_, terms))| Route {
+            holder: node,
+            terms: Rc::new(terms.clone()),
+        });
+        self.sessions.set_route(route, context.now);
         self.proxies.wake_all();
         self.review_now(context);
     }

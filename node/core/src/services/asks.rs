@@ -337,7 +337,7 @@ impl Asks {
         self.routes.forget(ask);
         self.pending.bytes -= ask.patient.as_ref().map_or(0, |it| it.body.len());
         if let Some((client, bytes)) = &ask.share {
-            self.shares.remove(&client.name, (&ask.service, *bytes));
+            self.shares.remove(&client.name, &ask.service, *bytes);
         }
         self.retry_bytes -= ask.retry_body.as_ref().map_or(0, Bytes::len);
         if !self.surveys.is_empty() {

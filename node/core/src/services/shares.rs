@@ -8,9 +8,6 @@ use bytes::Bytes;
 use super::Limits;
 use crate::invariants::invariant;
 
-/// The service of a request, and the size of its body.
-type Request<'a> = (&'a Bytes, usize);
-
 /// The number and size of each restricted client's unanswered requests, by the client's name.
 #[derive(Debug, Default)]
 pub(super) struct Shares(BTreeMap<String, Share>);
@@ -23,13 +20,14 @@ struct Share {
 }
 
 impl Shares {
-    /// Adds a request to a restricted client's count of unanswered requests, even if it does not
-    /// fit. Returns whether it fits into the fraction that one client may use of the node's
-    /// `limits` and of the service's limit `in_flight`.
+    /// Adds a request with a body of `bytes` to a restricted client's count of unanswered requests,
+    /// even if it does not fit. Returns whether it fits into the fraction that one client may use
+    /// of the node's `limits` and of the service's limit `in_flight`.
     pub(super) fn add(
         &mut self,
         client: &str,
-        (service, bytes): Request<'_>,
+        service: &Bytes,
+        bytes: usize,
         in_flight: u32,
         limits: &Limits,
     ) -> bool {
@@ -49,7 +47,7 @@ impl Shares {
 
     /// Subtracts a finished request from its client's share. Forgets a client that has no requests
     /// left.
-    pub(super) fn remove(&mut self, client: &str, (service, bytes): Request<'_>) {
+    pub(super) fn remove(&mut self, client: &str, service: &Bytes, bytes: usize) {
         let Some(share) = self.0.get_mut(client) else {
             return;
         };
@@ -78,10 +76,10 @@ mod tests {
     fn the_bytes_of_a_client_count_across_services_until_its_requests_end() {
         let (mut shares, limits) = (Shares::default(), Limits::default());
         let [one, other] = ["one", "other"].map(Bytes::from);
-        assert!(shares.add("guest", (&one, limits.bytes), 100, &limits));
-        assert!(!shares.add("guest", (&other, 1), 100, &limits));
-        assert!(shares.add("trader", (&other, 1), 100, &limits));
-        shares.remove("guest", (&one, limits.bytes));
-        assert!(shares.add("guest", (&other, 1), 100, &limits));
+        assert!(shares.add("guest", &one, limits.bytes, 100, &limits));
+        assert!(!shares.add("guest", &other, 1, 100, &limits));
+        assert!(shares.add("trader", &other, 1, 100, &limits));
+        shares.remove("guest", &one, limits.bytes);
+        assert!(shares.add("guest", &other, 1, 100, &limits));
     }
 }

@@ -46,7 +46,11 @@ const COMPARED_BYTES: f64 = (1 << 20) as f64;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const FAILED_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-type Job = (Batch, oneshot::Sender<Written>);
+/// A batch for the disk thread, and the channel for the result of writing it.
+struct Job {
+    batch: Batch,
+    done: oneshot::Sender<Written>,
+}
 
 enum Command {
     Write(Box<Job>),
@@ -154,7 +158,7 @@ impl Writer {
         lock(&self.status)
             .writing_since
             .get_or_insert_with(Instant::now);
-        let command = Command::Write(Box::new((batch, done)));
+        let command = Command::Write(Box::new(Job { batch, done }));
         self.jobs.as_ref()?.send(command).ok()?;
         written.await.ok()
     }
@@ -282,7 +286,11 @@ impl DiskThread {
     }
 
     /// Repeats a batch until it is synced. Returns `None` if the node has stopped.
-    fn write_until_synced(&mut self, (mut batch, mut done): Job) -> Option<()> {
+    fn write_until_synced(&mut self, job: Job) -> Option<()> {
+        let Job {
+            mut batch,
+            mut done,
+        } = job;
         loop {
             let start = Instant::now();
             self.folder.progress().take_written();
@@ -294,9 +302,9 @@ impl DiskThread {
                 Ok(false) => {
                     self.sleep(ERASE_EVERY)?;
                     done.send(self.write_result(true)).ok()?;
-                    let later;
-                    (later, done) = self.next_job(Duration::MAX).ok()?;
-                    batch.absorb(later);
+                    let later = self.next_job(Duration::MAX).ok()?;
+                    batch.absorb(later.batch);
+                    done = later.done;
                 }
                 Err(error) => {
                     self.note_failure(&error);

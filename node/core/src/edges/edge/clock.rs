@@ -21,13 +21,21 @@ use crate::wire::edges::clocks::{Era, Nanos, Readings, nanos, stamp_of};
 /// Invariant: the estimate changes only if a reading contradicts it, so jitter reorders no writes.
 #[derive(Debug, Default)]
 pub(super) struct HubClock {
-    /// The latest measurement of the hub's clock, and the measuring node's uptime at that moment.
-    measured: Option<(Era, Nanos)>,
+    /// The latest measurement by any node of the edge.
+    measured: Option<Measurement>,
     uptimes: Uptimes,
     last_write: Nanos,
     next_share: Time,
     /// A counter that rises whenever the estimate of the hub's clock may have changed.
     version: u64,
+}
+
+/// A measurement of the hub's clock, relative to the uptime of the node that `era` names.
+#[derive(Clone, Copy, Debug)]
+struct Measurement {
+    era: Era,
+    /// That node's uptime at the moment of the measurement.
+    at: Nanos,
 }
 
 /// A measurement of the hub's clock by pings: a lower and an upper bound for that clock minus this
@@ -97,14 +105,12 @@ impl HubClock {
     }
 
     pub(super) fn measured_at(&self, context: &Context<'_>) -> Option<Nanos> {
-        let (_, at) = self.own(context)?;
-        Some(at)
+        Some(self.own(context)?.at)
     }
 
     /// The hub's clock minus this node's uptime, or `None` until the hub's clock is measured.
     pub(super) fn start(&self, context: &Context<'_>) -> Option<Nanos> {
-        let (era, _) = self.own(context)?;
-        Some(era.start)
+        Some(self.own(context)?.era.start)
     }
 
     /// How many nanoseconds the hub's clock is ahead of the edge's clock.
@@ -116,7 +122,7 @@ impl HubClock {
     /// For each known process of the edge, the offset that converts its uptime to the hub's time.
     /// The offsets apply to the current *era*: the period since the hub's clock last jumped.
     pub(super) fn eras(&self, context: &Context<'_>) -> Vec<Era> {
-        let Some((own, _)) = self.own(context) else {
+        let Some(Measurement { era: own, .. }) = self.own(context) else {
             return Vec::new();
         };
         let others = self.uptimes.leads().map(|(node, lead)| Era {
@@ -139,8 +145,8 @@ impl HubClock {
         Moment {
             uptime: stamp_of(uptime),
             at_edge: stamp_of(at_edge),
-            at_hub: stamp_of(own.map_or(guess, |(era, _)| era.start + uptime)),
-            measured_ago: own.map(|(_, at)| stamp_of(uptime - at)),
+            at_hub: stamp_of(own.map_or(guess, |it| it.era.start + uptime)),
+            measured_ago: own.map(|it| stamp_of(uptime - it.at)),
         }
     }
 
@@ -155,7 +161,7 @@ impl HubClock {
         Notice::Clock(Box::new(Readings {
             uptime: Nanos::default(),
             leads: self.uptimes.leads().collect(),
-            hub: self.measured,
+            hub: self.measured.map(|it| (it.era, it.at)),
         }))
     }
 
@@ -165,12 +171,13 @@ impl HubClock {
         from: Instance,
         readings: &Readings,
     ) {
-        let needed = [self.measured, readings.hub].map(|it| it.map(|(era, _)| era.node));
+        let received = readings.hub.map(|(era, at)| Measurement { era, at });
+        let needed = [self.measured, received].map(|measured| measured.map(|it| it.era.node));
         self.uptimes
             .record_readings(context, from, readings, &needed);
-        let time_of = |measured| self.convert(context, measured).map(|(_, at)| at);
-        if time_of(readings.hub) > time_of(self.measured) {
-            self.measured = readings.hub;
+        let time_of = |measured| self.convert(context, measured).map(|it| it.at);
+        if time_of(received) > time_of(self.measured) {
+            self.measured = received;
         }
         self.version += 1;
     }
@@ -179,7 +186,7 @@ impl HubClock {
     /// confirms the current estimate. A single delayed ping must not determine the stamps of
     /// writes.
     pub(super) fn is_settled_by(&self, context: &Context<'_>, probe: &Probe) -> bool {
-        let is_confirmed = |(era, at): (Era, Nanos)| {
+        let is_confirmed = |Measurement { era, at }: Measurement| {
             (probe.least..=probe.most).contains(&era.start) && probe.since <= probe.least + at
         };
         probe.is_precise() || self.own(context).is_some_and(is_confirmed)
@@ -191,14 +198,14 @@ impl HubClock {
         let Probe { least, most, .. } = *probe;
         let known = self.own(context);
         let (start, since) = match known {
-            Some((era, _))
+            Some(Measurement { era, .. })
                 if (least - HUB_CLOCK_STEP..=most + HUB_CLOCK_STEP).contains(&era.start) =>
             {
                 (era.start.clamp(least, most), era.since)
             }
             _ => ((least + most) / Saturating(2), probe.since),
         };
-        let at = known.map_or(probe.sent, |(_, at)| probe.sent.max(at + Saturating(1)));
+        let at = known.map_or(probe.sent, |it| probe.sent.max(it.at + Saturating(1)));
         self.set(context, start, since, at);
     }
 
@@ -207,7 +214,7 @@ impl HubClock {
     pub(super) fn advance_to(&mut self, context: &mut Context<'_>, reading: u64) {
         let reading = Saturating(reading.into());
         let now = nanos(context.now);
-        if let Some((era, at)) = self.own(context)
+        if let Some(Measurement { era, at }) = self.own(context)
             && era.start + now < reading
         {
             // Date the corrected estimate only slightly after the previous measurement. The edge's
@@ -220,28 +227,25 @@ impl HubClock {
 
     fn set(&mut self, context: &mut Context<'_>, start: Nanos, since: Nanos, at: Nanos) {
         let node = context.base.mesh().me().0;
-        self.measured = Some((Era { node, start, since }, at));
+        let era = Era { node, start, since };
+        self.measured = Some(Measurement { era, at });
         self.version += 1;
         context.broadcast(&self.notice());
     }
 
-    fn own(&self, context: &Context<'_>) -> Option<(Era, Nanos)> {
+    fn own(&self, context: &Context<'_>) -> Option<Measurement> {
         self.convert(context, self.measured)
     }
 
     /// Converts a measurement of the hub's clock, which is relative to the measuring node's uptime,
     /// so that it is relative to this node's uptime. `None` if the measuring node's uptime is
     /// unknown here.
-    fn convert(
-        &self,
-        context: &Context<'_>,
-        measured: Option<(Era, Nanos)>,
-    ) -> Option<(Era, Nanos)> {
-        let (mut era, at) = measured?;
+    fn convert(&self, context: &Context<'_>, measured: Option<Measurement>) -> Option<Measurement> {
+        let Measurement { mut era, at } = measured?;
         let lead = self.uptimes.lead_of(context, era.node)?;
         era.node = context.base.mesh().me().0;
         era.start += lead;
-        Some((era, at - lead))
+        Some(Measurement { era, at: at - lead })
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 use super::flushes::Flushed;
-use super::proxy::Proxy;
+use super::proxy::{Get, Proxy};
 use super::sessions::{Sessions, Slot};
 use crate::clients::Segment;
 use crate::edges::context::Context;
@@ -156,10 +156,9 @@ impl Proxies {
         let has_room = self.all.len() < MAX_PROXIES;
         if has_room {
             self.last_get += 1;
-            self.all.insert(
-                (client, self.last_get),
-                Proxy::new(kind, Some((message, now + GET_FLUSH_TIMEOUT))),
-            );
+            let until = now + GET_FLUSH_TIMEOUT;
+            let proxy = Proxy::new(kind, Some(Get { message, until }));
+            self.all.insert((client, self.last_get), proxy);
             self.due.insert((client, self.last_get));
         }
         has_room

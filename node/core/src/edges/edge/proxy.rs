@@ -46,13 +46,21 @@ pub(super) struct Proxy {
     /// once it has acked the uplink session's bytes up to the given offset.
     reports: VecDeque<(Bytes, u64)>,
     report_bytes: usize,
-    /// If this proxy is for a get: the client's command, and the time at which the get fails unless
-    /// the edge's earlier writes have reached the hub.
-    get: Option<(Bytes, Time)>,
+    /// Set if this proxy is for a get.
+    get: Option<Get>,
     phase: Phase,
     /// Whether the client has joined a group after sending `$zmesh.notices`. The hub must then tell
     /// it whether the group is new.
     has_notices: bool,
+}
+
+/// A client's get that the hub must answer.
+#[derive(Clone, Debug)]
+pub(super) struct Get {
+    /// The client's command.
+    pub(super) message: Bytes,
+    /// The get fails at this time, unless the edge's earlier writes have reached the hub.
+    pub(super) until: Time,
 }
 
 #[derive(Debug)]
@@ -76,7 +84,7 @@ enum Phase {
 }
 
 impl Proxy {
-    pub(super) fn new(kind: Kind, get: Option<(Bytes, Time)>) -> Self {
+    pub(super) fn new(kind: Kind, get: Option<Get>) -> Self {
         Self {
             kind,
             slot: Slot::default(),
@@ -288,7 +296,7 @@ impl Proxy {
         let is_lost = self.phase == Phase::Retiring && !sessions.is_open(self.slot);
         match self.get.clone() {
             Some(_) if !self.is_busy() => return false,
-            Some((message, _)) if is_lost || sessions.terms().is_none() => {
+            Some(Get { message, .. }) if is_lost || sessions.terms().is_none() => {
                 context
                     .base
                     .patterns
@@ -296,12 +304,12 @@ impl Proxy {
                     .fail_get(client, &message, OFFLINE);
                 return false;
             }
-            Some((message, until)) if awaits_writes && until <= context.now => {
+            Some(Get { message, until }) if awaits_writes && until <= context.now => {
                 let services = &mut context.base.patterns.services;
                 services.fail_get(client, &message, BEHIND);
                 return false;
             }
-            Some((message, _)) => {
+            Some(Get { message, .. }) => {
                 if !awaits_writes && sessions.open(&mut self.slot, &self.kind, context.now) {
                     if let Some(stream) = sessions.stream(self.slot)
                         && number <= flushed.partial_up_to

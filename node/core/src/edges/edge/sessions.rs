@@ -20,8 +20,8 @@ use crate::wire::edges::{Kind, Notice, Step, Terms};
 /// have ended here, because it would go on giving requests and tasks to their workers.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    /// The node that holds the uplink, and the hub's rules and limits for that uplink.
-    route: Option<(Instance, Rc<Terms>)>,
+    /// `None` while the edge is offline.
+    route: Option<Route>,
     /// When the edge last went online or offline.
     since: Time,
     streams: BTreeMap<u64, Stream>,
@@ -35,6 +35,15 @@ pub(super) struct Sessions {
     touched: BTreeSet<u64>,
     steps: Vec<(u64, Step)>,
     last: u64,
+}
+
+/// The way from this node to the hub.
+#[derive(Debug)]
+pub(super) struct Route {
+    /// The node that holds the uplink.
+    pub(super) holder: Instance,
+    /// The hub's rules and limits for that uplink.
+    pub(super) terms: Rc<Terms>,
 }
 
 /// A handle to an uplink session, which may have ended.
@@ -52,12 +61,12 @@ impl Slot {
 
 impl Sessions {
     pub(super) fn holder(&self) -> Option<Instance> {
-        self.route.as_ref().map(|(holder, _)| *holder)
+        self.route.as_ref().map(|it| it.holder)
     }
 
     /// The hub's rules and limits, or `None` while the edge is offline.
     pub(super) fn terms(&self) -> Option<&Rc<Terms>> {
-        self.route.as_ref().map(|(_, terms)| terms)
+        self.route.as_ref().map(|it| &it.terms)
     }
 
     pub(super) fn since(&self) -> Time {
@@ -70,7 +79,7 @@ impl Sessions {
 
     /// Sets the node that holds the uplink, with the hub's terms. Replaces the unsent steps with
     /// those that resume the open uplink sessions and close all earlier ones.
-    pub(super) fn set_route(&mut self, route: Option<(Instance, Rc<Terms>)>, now: Time) {
+    pub(super) fn set_route(&mut self, route: Option<Route>, now: Time) {
         if route.is_some() != self.route.is_some() {
             self.since = now;
         }

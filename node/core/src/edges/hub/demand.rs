@@ -6,6 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::aggregates::Aggregates;
+use super::messages::EdgeDemand;
 use super::{Hub, subscribers};
 use crate::edges::context::Context;
 use crate::edges::terms::{HubRules, allowed};
@@ -60,7 +61,11 @@ impl Hub {
             {
                 let mut all = demand.with_receivers(wanted, &offer.aggregates, is_steady);
                 all.extend(offer.markers.iter().cloned());
-                by_connection.insert(connection, (client, all));
+                let own = EdgeDemand {
+                    subscriber: client,
+                    entries: all,
+                };
+                by_connection.insert(connection, own);
             }
         }
         for (id, session) in self

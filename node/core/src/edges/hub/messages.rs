@@ -35,9 +35,7 @@ pub(super) struct Messages {
     rule: String,
     /// The instance of the edge's node that has opened this uplink session.
     node: u64,
-    /// The internal client that subscribes for this edge, which must not get the edge's own
-    /// messages back. It is paired with the hub's demand for this edge.
-    demand: Option<(ClientId, BTreeSet<Bytes>)>,
+    demand: Option<EdgeDemand>,
     is_demand_new: bool,
     /// Tracks the hub's groups and subscribers for the edge's messages, so that a message can wait
     /// for an absent one. `None` until the edge has said which receivers it remembers.
@@ -57,6 +55,16 @@ pub(super) struct Messages {
     /// Whether `usage` has changed since the demand was set. No message is published meanwhile,
     /// because the demand lacks the subscribers for which the message may have to wait.
     is_usage_new: bool,
+}
+
+/// Which messages the hub wants from one edge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct EdgeDemand {
+    /// The internal client that subscribes for this edge, which must not get the edge's own
+    /// messages back.
+    pub(super) subscriber: ClientId,
+    /// The hub's prefixes, groups and subscribers, as the edge is told of them.
+    pub(super) entries: BTreeSet<Bytes>,
 }
 
 #[derive(Clone, Debug)]
@@ -109,7 +117,7 @@ impl Messages {
 
     /// Sets which messages the hub wants from this edge. Returns whether the uplink session has
     /// work to do.
-    pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
+    pub(super) fn set_demand(&mut self, demand: Option<EdgeDemand>) -> bool {
         let has_changed = self.demand != demand;
         self.is_demand_new |= has_changed;
         self.demand = demand;
@@ -287,7 +295,7 @@ impl Messages {
         stream: &mut Stream,
         published: &mut Published,
     ) {
-        let (Some((_, demand)), Some(receivers)) = (&self.demand, &mut self.receivers) else {
+        let (Some(demand), Some(receivers)) = (&self.demand, &mut self.receivers) else {
             return;
         };
 
@@ -295,7 +303,7 @@ impl Messages {
         let is_split = context.base.mesh().may_hide_clients();
         receivers.count_wait(next, is_split, published.waited(), context.now);
         if std::mem::take(&mut self.is_demand_new) {
-            receivers.set_demand(demand, published.waited(), context.now);
+            receivers.set_demand(&demand.entries, published.waited(), context.now);
         }
 
         if stream.has_room()
@@ -331,7 +339,7 @@ impl Messages {
         rules: &HubRules,
         published: &Published,
     ) -> bool {
-        let (Some(message), Some((subscriber, _)), Some(receivers)) =
+        let (Some(message), Some(EdgeDemand { subscriber, .. }), Some(receivers)) =
             (self.waiting.front().cloned(), &self.demand, &self.receivers)
         else {
             return false;

@@ -1,13 +1,11 @@
 //! One uplink session at the hub.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use bytes::Bytes;
 use zmesh_zmtp::frames::WIDEST;
 
 use super::handover::Handover;
-use super::messages::Messages;
+use super::messages::{EdgeDemand, Messages};
 use super::proxy::Proxy;
 use super::published::Published;
 use super::pushes::Pushes;
@@ -261,7 +259,7 @@ impl Session {
 
     /// Passes on the hub's demand if this uplink session carries the edge's outbox of acked
     /// messages. Returns whether the session has work to do.
-    pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
+    pub(super) fn set_demand(&mut self, demand: Option<EdgeDemand>) -> bool {
         match &mut self.part {
             Part::Messages(messages) => messages.set_demand(demand),
             _ => false,

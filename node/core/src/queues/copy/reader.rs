@@ -186,8 +186,8 @@ impl Reader {
     }
 
     /// Whether the finished ids are read, and the next piece begins with a task that `held` lacks.
-    pub(in crate::queues) fn brings_new(&self, next: Option<(TaskId, &Task)>, held: &Held) -> bool {
-        self.finished.is_none() && next.is_some_and(|(id, _)| !held.contains(id))
+    pub(in crate::queues) fn brings_new(&self, next: Option<TaskId>, held: &Held) -> bool {
+        self.finished.is_none() && next.is_some_and(|id| !held.contains(id))
     }
 
     /// Reads the next piece of `copy`, of about `bytes`. The piece exceeds that size by at most one

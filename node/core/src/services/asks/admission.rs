@@ -137,10 +137,13 @@ impl Asks {
 
         let mut quota = Quota::Within;
         if let Some((client, bytes)) = &ask.share {
-            let request = (&service, *bytes);
-            let fits = self
-                .shares
-                .add(&client.name, request, rule.in_flight, &context.limits);
+            let fits = self.shares.add(
+                &client.name,
+                &service,
+                *bytes,
+                rule.in_flight,
+                &context.limits,
+            );
             if !fits {
                 quota = Quota::Exceeded;
             }

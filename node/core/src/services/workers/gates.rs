@@ -14,7 +14,14 @@ use crate::wire::services::{RequestId, Waiting};
 
 /// The requests without a deadline that this node holds back until the requester's node permits
 /// them to run, by that node and the service. This keeps a resent request from running twice.
-pub(super) type Gates = BTreeMap<(Instance, Bytes), Gate>;
+pub(super) type Gates = BTreeMap<GateKey, Gate>;
+
+/// The requester's node and the service whose requests pass through one [`Gate`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct GateKey {
+    requester: Instance,
+    service: Bytes,
+}
 
 /// Holds back one node's requests to one service until that node permits them to run, so that a
 /// resent request cannot run twice. This applies only to requests without a deadline.
@@ -36,7 +43,10 @@ impl Workers {
     /// twice.
     pub(super) fn pass_gate(&mut self, context: &mut Context, work: Work) {
         let requester = Instance(work.request.id.requester);
-        let key = (requester, work.service.clone());
+        let key = GateKey {
+            requester,
+            service: work.service.clone(),
+        };
         if !context.mesh.is_live(requester) {
             return self.discard(context, work);
         }
@@ -50,14 +60,14 @@ impl Workers {
     /// Passes the held-back requests of one requester's node and service (`key`) to their workers,
     /// in order. Stops at the first request that may have been resent, and asks that node whether
     /// it may run.
-    fn advance_gate(&mut self, context: &mut Context, key: &(Instance, Bytes)) {
+    fn advance_gate(&mut self, context: &mut Context, key: &GateKey) {
         while let Some(gate) = self.gates.get_mut(key)
             && let Some(work) = gate.held.pop_front()
         {
             let id = work.request.id;
             if gate.fence.is_none_or(|fence| id.number <= fence) {
                 gate.held.push_front(work);
-                let (requester, service) = key.clone();
+                let GateKey { requester, service } = key.clone();
                 return context.tell(requester, Waiting::AskClearance { id, service });
             }
             self.accept(context, work);
@@ -85,7 +95,10 @@ impl Workers {
         is_granted: bool,
         fence: RequestSeq,
     ) {
-        let key = (Instance(id.requester), service);
+        let key = GateKey {
+            requester: Instance(id.requester),
+            service,
+        };
         if let Some(gate) = self.gates.get_mut(&key)
             && gate.held.front().is_some_and(|it| it.request.id == id)
             && let Some(work) = gate.held.pop_front()
@@ -114,7 +127,11 @@ impl Workers {
         fence: RequestSeq,
     ) -> Option<Vec<RequestId>> {
         let mut found = Vec::new();
-        if let Some(gate) = self.gates.get_mut(&(from, service.clone())) {
+        let key = GateKey {
+            requester: from,
+            service: service.clone(),
+        };
+        if let Some(gate) = self.gates.get_mut(&key) {
             gate.fence = gate.fence.map(|it| it.max(fence));
             found.extend(gate.held.iter().map(|it| it.request.id));
         }
@@ -144,7 +161,7 @@ impl Workers {
         for key in self
             .gates
             .keys()
-            .filter(|(requester, _)| *requester == node)
+            .filter(|key| key.requester == node)
             .cloned()
             .collect::<Vec<_>>()
         {
@@ -156,9 +173,9 @@ impl Workers {
     /// Drops the requests that wait for their requester's node to let them run, if that node has
     /// gone.
     pub(super) fn close_gates(&mut self, context: &mut Context) {
-        for ((requester, service), gate) in std::mem::take(&mut self.gates) {
-            if context.mesh.is_live(requester) {
-                self.gates.insert((requester, service), gate);
+        for (key, gate) in std::mem::take(&mut self.gates) {
+            if context.mesh.is_live(key.requester) {
+                self.gates.insert(key, gate);
             } else {
                 for work in gate.held {
                     self.discard(context, work);

@@ -210,7 +210,8 @@ impl Feeds {
             && let Some(backfill) = &feed.backfill
             && let Some(reader) = &backfill.reader
         {
-            return reader.brings_new(reader.unread_tasks(store).next(), &feed.held);
+            let next = reader.unread_tasks(store).next().map(|(id, _)| id);
+            return reader.brings_new(next, &feed.held);
         }
         false
     }

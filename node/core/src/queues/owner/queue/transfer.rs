@@ -142,7 +142,7 @@ impl Transfer {
             return None;
         }
 
-        let next = self.pieces.unread(copy.store()).next();
+        let next = self.pieces.unread(copy.store()).next().map(|(id, _)| id);
         let brings_new = |held: &Held| self.pieces.reader().brings_new(next, held);
         if mesh.is_disk_short(self.to) && brings_new(&self.held) {
             return Some(self.to);
