@@ -96,18 +96,32 @@ pub fn functions(text: &str) -> Vec<(usize, usize)> {
     found
 }
 
-/// The first line of each function that has a tuple as a parameter.
+/// The first line of each function that has a tuple as a parameter, also behind a reference or in
+/// an `Option`.
 pub fn tuple_parameters(text: &str) -> Vec<usize> {
     let lines: Vec<&str> = text.lines().collect();
     let has_tuple = |start: &usize| {
         let ends = |line: &&str| line.ends_with(['{', ';', '}']);
         let rest = &lines[*start..];
         let length = rest.iter().position(ends).unwrap_or(0) + 1;
-        let mut types = rest[..length].iter().flat_map(|it| it.split(": (").skip(1));
-        types.any(|it| !it.starts_with(')'))
+        let mut types = rest[..length].iter().flat_map(|it| it.split(": ").skip(1));
+        types.any(begins_tuple)
     };
     let starts = (0..lines.len()).filter(|it| begins_function(lines[*it]));
     starts.filter(has_tuple).map(|it| it + 1).collect()
+}
+
+/// Whether a text begins with a tuple type. The parentheses of `()` and of `&mut (impl A + B)`
+/// enclose no tuple.
+fn begins_tuple(text: &str) -> bool {
+    let mut rest = text;
+    for wrapper in ["Option<", "&", "mut "] {
+        rest = rest.strip_prefix(wrapper).unwrap_or(rest);
+    }
+    let Some(inner) = rest.strip_prefix('(') else {
+        return false;
+    };
+    !inner.starts_with(')') && !inner.starts_with("impl ") && !inner.starts_with("dyn ")
 }
 
 fn begins_function(line: &str) -> bool {
@@ -254,6 +268,22 @@ mod tests {
     fn a_tuple_counts_as_a_parameter_but_not_as_a_result() {
         let text = "fn a(\n(b, c): (B, C),\n) {\n}\nfn d(e: ()) -> (F, G) {\nlet h: (F, G);\n}";
         assert_eq!(tuple_parameters(text), [1]);
+    }
+
+    #[test]
+    fn a_reference_or_an_option_hides_no_tuple() {
+        let count = |name: &str| tuple_parameters(&format!("fn a(b: {name}) {{\n}}")).len();
+        for tuple in [
+            "&(B, C)",
+            "&mut (B, C)",
+            "Option<(B, C)>",
+            "Option<&(B, C)>",
+        ] {
+            assert_eq!(count(tuple), 1, "{tuple}");
+        }
+        for other in ["&mut (impl B + C)", "&(dyn B + C)", "Option<()>", "&B"] {
+            assert_eq!(count(other), 0, "{other}");
+        }
     }
 
     #[test]
