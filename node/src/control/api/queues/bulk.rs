@@ -79,7 +79,7 @@ pub(in crate::control) async fn here(
     State(shared): SharedState,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
-    Ok(Json(run_at(&shared, &query).await.ok_or(Stopping)?).into_response())
+    Ok(Json(run_at(&shared, &query).await?).into_response())
 }
 
 /// Gives all dead letters to workers again.
@@ -126,7 +126,7 @@ async fn run_on_all_nodes(shared: &Shared, mut query: BulkQuery, action: Action)
     let end = Instant::now() + TIMEOUT;
     let mut tasks = 0;
     loop {
-        let round = run_round(shared, &query).await.ok_or(Stopping)?;
+        let round = run_round(shared, &query).await?;
         tasks += round.tasks;
         if round.next.is_none() || Instant::now() >= end {
             return Ok(Json(Retried { tasks, ..round }).into_response());
@@ -135,7 +135,7 @@ async fn run_on_all_nodes(shared: &Shared, mut query: BulkQuery, action: Action)
     }
 }
 
-async fn run_round(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
+async fn run_round(shared: &Shared, query: &BulkQuery) -> Result<Retried, Stopping> {
     let others = ask_all::<Retried>(shared.others(), Method::POST, query.for_others());
     let (own, others) = tokio::join!(run_at(shared, query), others);
 
@@ -150,16 +150,17 @@ async fn run_round(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
             Err(_) => all.silent.push(name),
         }
     }
-    Some(all)
+    Ok(all)
 }
 
 /// Runs one round at this node. The node reports itself as silent unless it has changed all tasks,
 /// and the change would survive a crash.
-async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
+async fn run_at(shared: &Shared, query: &BulkQuery) -> Result<Retried, Stopping> {
     let queue = Bytes::from(text::bytes(&query.queue));
     let end = Instant::now() + NODE_TIME;
     let me = |driver: &Driver| driver.read(|core| core.mesh().me().0);
-    let process = format!("{:x}-", shared.data.ask(me).await?);
+    let instance = shared.data.ask(me).await.ok_or(Stopping)?;
+    let process = format!("{instance:x}-");
     let position = |text: &String| text.strip_prefix(&process)?.parse().ok();
     let mut after = query.after.as_ref().and_then(position).unwrap_or(0);
     let mut tasks = 0;
@@ -175,7 +176,7 @@ async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
         let step = move |driver: &Driver| {
             driver.input(|core, now| core.bulk_step(&name, &bulk, after, now))
         };
-        let step = shared.data.ask(step).await?;
+        let step = shared.data.ask(step).await.ok_or(Stopping)?;
         tasks += step.tasks as u64;
         if step.next == Some(after) {
             // The queue is moving.
@@ -211,7 +212,7 @@ async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
         retried.silent.push(shared.name.clone());
         retried.next = Some(format!("{process}{after}"));
     }
-    Some(retried)
+    Ok(retried)
 }
 
 impl BulkQuery {
@@ -243,26 +244,25 @@ impl BulkQuery {
     }
 }
 
-/// Waits until the queue's changes so far pass `test`. Returns false if that does not happen before
-/// `end`, and `None` if the node has stopped.
+/// Waits until the queue's changes so far pass `test`. Returns whether they do so before `end`.
 async fn wait_until_stored(
     shared: &Shared,
     queue: &Bytes,
     test: fn(&Queues, &[u8], u64) -> bool,
     end: Instant,
-) -> Option<bool> {
+) -> Result<bool, Stopping> {
     let name = queue.clone();
     let last = move |driver: &Driver| driver.read(|core| core.queues().last_change(&name));
-    let Some(change) = shared.data.ask(last).await? else {
-        return Some(true);
+    let Some(change) = shared.data.ask(last).await.ok_or(Stopping)? else {
+        return Ok(true);
     };
     while Instant::now() < end {
         tokio::time::sleep(POLL_INTERVAL).await;
         let name = queue.clone();
         let ask = move |driver: &Driver| driver.read(|core| test(core.queues(), &name, change));
-        if shared.data.ask(ask).await? {
-            return Some(true);
+        if shared.data.ask(ask).await.ok_or(Stopping)? {
+            return Ok(true);
         }
     }
-    Some(false)
+    Ok(false)
 }
