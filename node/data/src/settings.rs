@@ -36,7 +36,7 @@ pub use self::endpoints::{
     Password, Role, SocketType,
 };
 pub use self::limits::Limits;
-pub(crate) use self::limits::TASKS_FRACTION;
+pub(crate) use self::limits::TASKS_DIVISOR;
 pub use self::links::LinkCompression;
 pub use self::origins::{IncompleteRule, KeyOrigins, RuleOrigins};
 pub use self::security::{PlainClients, Security, is_password};

@@ -23,7 +23,7 @@ const MEDIUM_BYTES: usize = 1 << 20;
 const MEDIUM_BUDGETS: usize = 3;
 
 /// A restricted client may use the budget divided by this number.
-const RESTRICTED_FRACTION: usize = 4;
+const RESTRICTED_DIVISOR: usize = 4;
 
 /// The maximum size of one read while clients wait. A new message can take no more memory than this
 /// before its size is known.
@@ -198,7 +198,7 @@ impl<'a> Reservation<'a> {
         let others = self.all.bytes.get() - oldest - self.bytes;
         let budget = self.all.budget
             / if self.is_restricted {
-                RESTRICTED_FRACTION
+                RESTRICTED_DIVISOR
             } else {
                 1
             };

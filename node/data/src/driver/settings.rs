@@ -5,7 +5,7 @@ use zmesh_core::mesh::Time;
 use zmesh_core::names::Prefixes;
 use zmesh_core::{pubsub, queues, services};
 
-use crate::settings::{Limits, LinkCompression, NodeConfig, TASKS_FRACTION};
+use crate::settings::{Limits, LinkCompression, NodeConfig, TASKS_DIVISOR};
 use crate::zmtp::frames::{FrameLimits, WIDEST};
 
 /// How much may be read ahead from all clients together. This is enough for fifty clients that send
@@ -21,13 +21,13 @@ pub(super) const SEALED_BYTES: usize = 512 << 20;
 /// The budget of the data on its way to and from edges.
 const UPLINK_BYTES: usize = 512 << 20;
 
-// Each of these budgets may take the node's memory divided by its fraction.
-const CONNECTION_FRACTION: usize = 16;
-const QUEUES_FRACTION: usize = 4;
-const UNUSED_QUEUES_FRACTION: usize = 16;
-const SHARED_FRACTION: usize = 32;
-const DEAD_FRACTION: usize = 32;
-const UNCOMMITTED_FRACTION: usize = 32;
+// Each budget may take the node's memory divided by its number here.
+const CONNECTION_DIVISOR: usize = 16;
+const QUEUES_DIVISOR: usize = 4;
+const UNUSED_QUEUES_DIVISOR: usize = 16;
+const SHARED_DIVISOR: usize = 32;
+const DEAD_DIVISOR: usize = 32;
+const UNCOMMITTED_DIVISOR: usize = 32;
 
 /// Derives the core's limits from the settings, and fits the defaults to the node's memory.
 pub(super) fn core_limits(config: &NodeConfig) -> core::Limits {
@@ -36,12 +36,12 @@ pub(super) fn core_limits(config: &NodeConfig) -> core::Limits {
     let tasks = queues::Limits::default();
     // The budget of one client or link must have room for the largest message.
     let one_message = |default: usize| {
-        let fitted = config.fitted(default, CONNECTION_FRACTION);
+        let fitted = config.fitted(default, CONNECTION_DIVISOR);
         default.min(fitted.max(limits.max_message_bytes))
     };
     let queue_bytes = queues::Limits::EMPTY_QUEUE_BYTES;
     let has_fitted_budget = config.memory_limit.is_some()
-        && limits.tasks_budget_bytes == config.fitted(tasks.all_bytes, TASKS_FRACTION);
+        && limits.tasks_budget_bytes == config.fitted(tasks.all_bytes, TASKS_DIVISOR);
     core::Limits {
         router: pubsub::Limits {
             frames: WIDEST,
@@ -56,16 +56,16 @@ pub(super) fn core_limits(config: &NodeConfig) -> core::Limits {
             ..requests
         },
         queues: queues::Limits {
-            queues: config.fitted(tasks.queues * queue_bytes, QUEUES_FRACTION) / queue_bytes,
-            unused_queues: config.fitted(usize::MAX, UNUSED_QUEUES_FRACTION) / queue_bytes,
+            queues: config.fitted(tasks.queues * queue_bytes, QUEUES_DIVISOR) / queue_bytes,
+            unused_queues: config.fitted(usize::MAX, UNUSED_QUEUES_DIVISOR) / queue_bytes,
             all_bytes: limits.tasks_budget_bytes,
             shared_bytes: if has_fitted_budget {
-                config.fitted(tasks.all_bytes, SHARED_FRACTION)
+                config.fitted(tasks.all_bytes, SHARED_DIVISOR)
             } else {
                 tasks.shared_bytes
             },
-            all_dead_bytes: config.fitted(tasks.all_dead_bytes, DEAD_FRACTION),
-            uncommitted_bytes: config.fitted(tasks.uncommitted_bytes, UNCOMMITTED_FRACTION),
+            all_dead_bytes: config.fitted(tasks.all_dead_bytes, DEAD_DIVISOR),
+            uncommitted_bytes: config.fitted(tasks.uncommitted_bytes, UNCOMMITTED_DIVISOR),
             client_bytes: one_message(tasks.client_bytes),
             ..tasks
         },

@@ -6,7 +6,7 @@ use super::NodeConfig;
 
 /// The tasks and replicas of a node may take its memory divided by this number. After the loss of a
 /// node, they grow by half.
-pub(crate) const TASKS_FRACTION: usize = 7;
+pub(crate) const TASKS_DIVISOR: usize = 7;
 
 /// Limits that keep one client from harming the node or its other clients.
 // This type is released and exhaustive, so a new limit must be a field of `NodeConfig`.
@@ -61,8 +61,8 @@ impl NodeConfig {
     /// Sets the memory that the node may use, and lowers the budgets that do not fit into it.
     pub fn fit_to_memory(&mut self, bytes: usize) {
         self.memory_limit = Some(bytes);
-        for (budget, fraction) in self.budgets() {
-            *budget = (*budget).min(part(bytes, fraction));
+        for (budget, divisor) in self.budgets() {
+            *budget = (*budget).min(part(bytes, divisor));
         }
     }
 
@@ -75,16 +75,16 @@ impl NodeConfig {
             (&mut limits.queue_budget_bytes, 16),
             (&mut limits.kept_bytes, 16),
             (&mut self.queue.bytes, 16),
-            (&mut limits.tasks_budget_bytes, TASKS_FRACTION),
+            (&mut limits.tasks_budget_bytes, TASKS_DIVISOR),
             (&mut limits.max_message_bytes, 16),
             (&mut limits.node_budget_bytes, 32),
         ]
     }
 
-    /// An internal budget: `default`, but at most the memory divided by `fraction`.
-    pub(crate) fn fitted(&self, default: usize, fraction: usize) -> usize {
+    /// An internal budget: `default`, but at most the memory divided by `divisor`.
+    pub(crate) fn fitted(&self, default: usize, divisor: usize) -> usize {
         match self.memory_limit {
-            Some(bytes) => default.min(part(bytes, fraction)),
+            Some(bytes) => default.min(part(bytes, divisor)),
             None => default,
         }
     }
@@ -93,10 +93,10 @@ impl NodeConfig {
     pub(super) fn without_memory_limit(&self) -> Self {
         let mut config = self.clone();
         let mut defaults = Self::named("");
-        for ((budget, fraction), (default, _)) in
+        for ((budget, divisor), (default, _)) in
             config.budgets().into_iter().zip(defaults.budgets())
         {
-            if *budget == self.fitted(*default, fraction) {
+            if *budget == self.fitted(*default, divisor) {
                 *budget = *default;
             }
         }
@@ -104,9 +104,9 @@ impl NodeConfig {
     }
 }
 
-/// `bytes / fraction`, rounded down to whole MiB, but at least 1 MiB.
-fn part(bytes: usize, fraction: usize) -> usize {
-    ((bytes / fraction) >> 20).max(1) << 20
+/// `bytes / divisor`, rounded down to whole MiB, but at least 1 MiB.
+fn part(bytes: usize, divisor: usize) -> usize {
+    ((bytes / divisor) >> 20).max(1) << 20
 }
 
 #[cfg(test)]
