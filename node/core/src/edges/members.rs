@@ -65,7 +65,8 @@ impl Members {
         base.context.outputs.push_back(Output::Link(to));
     }
 
-    /// Queues a notice for all live peers.
+    /// Queues a notice for all live peers. Some kinds also go to dead members that still have a
+    /// session.
     pub(super) fn broadcast(&mut self, base: &mut Base, notice: &Notice) {
         let mut peers: BTreeSet<_> = base.mesh().live().iter().copied().collect();
         // Send these kinds of notices also to nodes that are reported dead. Such a node may return

@@ -134,7 +134,7 @@ pub(super) struct Sites {
 
 impl Sites {
     /// Reads each peer's distance and standby reason from its gossip record. Skips a record that
-    /// cannot be decoded.
+    /// cannot be decoded, and all peers if that is this node's own.
     pub(super) fn of(topology: &Topology) -> Self {
         let mut sites = Self::default();
         let mut staying = None;

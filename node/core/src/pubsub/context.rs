@@ -227,8 +227,8 @@ impl Context {
         let room = self.room_to_exempt(slot);
         let mut resumed = Vec::new();
         let peer = self.peers.get_mut(slot);
-        let has_room = peer.exempt(room, |it| {
-            it.count_budget_ack(&mut self.publishers, &mut resumed)
+        let has_room = peer.exempt(room, |flight| {
+            flight.count_budget_ack(&mut self.publishers, &mut resumed)
         });
         self.wake(resumed);
         has_room

@@ -1,4 +1,5 @@
-//! Decides when the next batch of changes is written to the disk, and builds that batch.
+//! A node's use of its disk: merges the stored rows at the start, builds each batch of changes when
+//! it is due, and tracks whether the disk is full or failing.
 
 use zmesh_gossip::Standby;
 

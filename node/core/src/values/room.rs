@@ -19,7 +19,8 @@ use crate::output::Output;
 use crate::wire::values::{Contents, Message};
 use crate::wire::{OfferSeq, PartitionId};
 
-/// An owner accepts copies until its values fill the memory limit divided by this number.
+/// An owner accepts copies until its values fill the memory limit divided by this number, or
+/// `kept-size` if that is more.
 const OWNER_MEMORY_DIVISOR: usize = 3;
 
 /// Like [`OWNER_MEMORY_DIVISOR`], for the copies that this node gets as a replica.

@@ -85,7 +85,7 @@ fn end_group(args: &QueueArgs, name: &str) -> Result<Outcome> {
     if let Answer::Body(body) = &answer
         && !http::read::<Deleted>(node, body)?.group
     {
-        // `find` prints why there is no such group.
+        // `find_queue` prints why there is no such group.
         return find_queue(&args.ask, name).map(|_| Outcome::Negative);
     }
     let (_, outcome) = print(args, answer, |_| format!("{shown} is deleted"))?;

@@ -98,8 +98,8 @@ impl Router {
     ) {
         stored.retain(|it| !is_nameless(it));
         self.keep_groups(stored, now);
-        let unknown = queues.filter(|it| {
-            self.context.nodes.ids_of(it).is_empty() && !self.groups().has_expired(it)
+        let unknown = queues.filter(|queue| {
+            self.context.nodes.ids_of(queue).is_empty() && !self.groups().has_expired(queue)
         });
         self.keep_groups(unknown.map(|it| it.to_vec()).collect(), now);
     }

@@ -299,8 +299,10 @@ impl Consumers {
     /// failed. The worker also stops counting as stuck.
     pub(super) fn take_from(&mut self, worker_id: &WorkerId, tasks: &[TaskId]) {
         self.note_on_time(worker_id);
-        self.pool.change(worker_id, |it| {
-            tasks.iter().for_each(|id| it.remove_task(*id))
+        self.pool.change(worker_id, |worker| {
+            for id in tasks {
+                worker.remove_task(*id);
+            }
         });
         self.take_from_leaving(worker_id, tasks);
     }
