@@ -97,7 +97,7 @@ def main() -> int:
         list(pool.map(runner.play, chosen))
     runner.viewers.close()
     runner.failures += filter(None, [alerts.test(runner.sightings, runner.lab.folder)])
-    print(*runner.failures, sep="\n")
+    print(*runner.failures, sep="\n", file=sys.stderr)
     runner.lab.close(keeps_logs=bool(runner.failures))
     print("FAILED" if runner.failures else "passed")
     return int(bool(runner.failures))

@@ -205,3 +205,6 @@ def a_new_node_of_an_edge_has_no_uplink(play: Play) -> None:
         lab.until("the edge to go offline", lambda: not edge.metric("zmesh_uplink_up", ""))
         finding.appears(None)
         new.restart(uplink=[hub.address])
+        # `uplink_offline` has the same alert, which must end, too.
+        lab.wait_for_mesh([edge, new])
+        lab.until("the uplink", lambda: all(it.metric("zmesh_uplink_up", "") for it in [edge, new]))

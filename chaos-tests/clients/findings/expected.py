@@ -66,6 +66,10 @@ NEVER_PAGES = {"service_unknown"}
 WITHOUT_ALERT = {"members_too_many"}
 # This takes 251 nodes. A test in node/src/findings has its rule.
 WITHOUT_SCENE = {"mesh_too_large"}
+# The alert of each of these yields to that of another finding.
+YIELDS_TO = {"member_disk_failing": "disk_failing", "pushes_wait": "acks_wait"}
+# The alerts of these yield to that of `views_differ`.
+NEEDS_ONE_VIEW = {"acks_wait", "data_missing", "node_alone"}
 # A busy machine or a change of members causes these at any time, and they are then true.
 OF_LOAD = {"data_moving", "member_suspect"}
 ALERTS_OF_LOAD = {"ZmeshGossipStarved", "ZmeshMemberSuspect"}

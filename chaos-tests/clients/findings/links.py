@@ -61,6 +61,11 @@ def a_node_is_cut_off_except_for_http(play: Play) -> None:
         suspect.appears([a, b])
         views.appears(None, says=f"{a.name} {b.name}")
         c.open_firewall()
+        # `check` asks no dead members, so it can agree with them before the scrapes do.
+        lab.wait_for_mesh([a, b, c])
+        lab.until(
+            "one view", lambda: len({it.metric("zmesh_view_hash", "") for it in [a, b, c]}) == 1
+        )
 
 
 @scene("link_backlog", seconds=10)

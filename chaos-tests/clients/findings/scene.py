@@ -85,6 +85,7 @@ class Watch:
         def attempt() -> Finding:
             scrapes = self._scrape()
             assert self._present(scrapes) or not self._has_metric, f"the metric lacks {self._name}"
+            self._is_not_hidden(scrapes)
             return self.is_in(self.start_check(), subject, says, scrapes)
 
         return eventually(attempt, after)
@@ -125,6 +126,15 @@ class Watch:
         worst = max((expected.EXIT_CODES[it["level"]] for it in findings), default=0)
         assert code == worst, f"check exits with {code} for {findings}"
         return findings
+
+    def _is_not_hidden(self, scrapes: Scrapes) -> None:
+        """The replay holds a scrape for an hour, so a passing state must not hide the alert."""
+        texts = list(filter(None, scrapes.values()))
+        if other := expected.YIELDS_TO.get(self._name):
+            samples = [it for text in texts for it in series.finding(text, other)]
+            assert not any(it.value for it in samples), f"the metric still has {other}"
+        if self._name in expected.NEEDS_ONE_VIEW:
+            assert len(series.views(texts)) <= 1, "the views still differ"
 
     def _scrape(self) -> Scrapes:
         return {it.address: it.scrape() for it in self._play.scraped}

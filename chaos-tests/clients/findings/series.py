@@ -30,5 +30,11 @@ def samples(text: str, pattern: str) -> list[Sample]:
     return [Sample(name, dict(LABEL.findall(it)), float(value)) for name, it, value in lines]
 
 
+def views(texts: list[str]) -> set[float]:
+    """The hashes of the views that the ready nodes have."""
+    ready = [text for text in texts if any(it.value for it in samples(text, "zmesh_ready"))]
+    return {it.value for text in ready for it in samples(text, "zmesh_view_hash")}
+
+
 def finding(text: str, name: str) -> list[Sample]:
     return [it for it in samples(text, "zmesh_finding") if it.labels["finding"] == name]

@@ -25,7 +25,8 @@ fn suite(name: &str) -> Command {
 
 fn passes(command: &mut Command) {
     let output = command.output().unwrap();
-    let printed = [output.stdout, output.stderr].concat();
+    // The causes come first, because a long log may be cut.
+    let printed = [output.stderr, output.stdout].concat();
     assert!(
         output.status.success(),
         "{}",
