@@ -25,9 +25,12 @@ use crate::root;
 /// once, however many subscribers receive it.
 const LOADS: [(&str, &str); 11] = [
     ("16 B", "--size 16 --count 2000000"),
-    ("128 B", "--size 128 --count 2000000"),
+    ("128 B", "--size 128 --count 2000000 --rust --bare"),
     ("1 KiB", "--size 1KiB --count 500000"),
-    ("64 KiB", "--size 64KiB --count 20000"),
+    (
+        "64 KiB",
+        "--size 64KiB --count 20000 --rate 1000 --rust --bare",
+    ),
     (
         "128 B, 100 topics",
         "--size 128 --count 2000000 --topics 100",
@@ -58,8 +61,13 @@ const LOADS: [(&str, &str); 11] = [
     ),
 ];
 
-/// The index of the load for the latency table.
-const LATENCY: usize = 1;
+/// The indices of the loads that run with all clients. All tables take their figures from these
+/// runs, so that no measurement has two figures. The first also gives the latencies.
+const SMALL: usize = 1;
+const LARGE: usize = 3;
+
+/// The paths of the first tables and the chart, as `zmesh bench` names them.
+const PATHS: [&str; 3] = ["direct", "mesh", "NATS"];
 
 /// The indices of the loads in the chart.
 const CHARTED: [usize; 5] = [0, 1, 4, 7, 6];
@@ -84,7 +92,9 @@ pub struct PerformanceArgs {
 /// Runs all measurements, and writes the tables.
 pub fn run(args: &PerformanceArgs) -> Result<()> {
     if args.clients {
-        println!("{}", clients::table(args.runs)?);
+        let small = compare(SMALL, args.runs)?;
+        let large = compare(LARGE, args.runs)?;
+        println!("{}", clients::table(&small, &large, args.runs)?);
         return Ok(());
     }
     if args.production {
@@ -93,20 +103,12 @@ pub fn run(args: &PerformanceArgs) -> Result<()> {
     }
     let out = args.out.clone();
     let out = out.unwrap_or_else(|| root().join("docs/design"));
-    let reports: Result<Vec<Value>> = LOADS
-        .iter()
-        .enumerate()
-        .map(|(index, (name, flags))| {
-            eprintln!("{name}");
-            let seconds = if index == LATENCY { "5" } else { "1" };
-            bench(&format!("compare {flags} --seconds {seconds}"), args.runs)
-        })
-        .collect();
+    let reports: Result<Vec<Value>> = (0..LOADS.len()).map(|it| compare(it, args.runs)).collect();
     let reports = reports?;
     let parts = [
         "ZeroMQ clients use libzmq, unless a column names another client.\n".into(),
         tables(&reports),
-        clients::table(args.runs)?,
+        clients::table(&reports[SMALL], &reports[LARGE], args.runs)?,
         encryption::table(args.runs)?,
         production::tables(args.runs)?,
     ];
@@ -114,6 +116,14 @@ pub fn run(args: &PerformanceArgs) -> Result<()> {
     let charted = CHARTED.map(|at| (LOADS[at].0, thousands(&reports[at])));
     let chart = chart::svg(&charted, nats_version(&reports[0]).unwrap_or("–"));
     Ok(fs::write(out.join("performance.svg"), chart)?)
+}
+
+/// Measures the load with this index.
+fn compare(index: usize, runs: u16) -> Result<Value> {
+    let (name, flags) = LOADS[index];
+    eprintln!("{name}");
+    let seconds = if index == SMALL { 5 } else { 1 };
+    bench(&format!("compare {flags} --seconds {seconds}"), runs)
 }
 
 fn nats_version(report: &Value) -> Option<&str> {
@@ -146,12 +156,17 @@ fn bench(flags: &str, runs: u16) -> Result<Value> {
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// The medians of each path: direct, mesh and NATS. The list ends before one that was not measured.
+/// The medians of the [`PATHS`]. The list ends before one that was not measured.
 fn medians(report: &Value, measured: &str, figure: &str) -> Vec<f64> {
-    let paths = report[measured].as_array().into_iter().flatten();
-    paths
-        .map_while(|path| path[figure]["median"].as_f64())
+    PATHS
+        .iter()
+        .map_while(|path| median_of(&report[measured], path, figure))
         .collect()
+}
+
+fn median_of(paths: &Value, path: &str, figure: &str) -> Option<f64> {
+    let found = paths.as_array()?.iter().find(|it| it["path"] == path)?;
+    found[figure]["median"].as_f64()
 }
 
 fn tables(reports: &[Value]) -> String {
@@ -170,7 +185,7 @@ fn tables(reports: &[Value]) -> String {
         row(
             &mut text,
             name,
-            &medians(&reports[LATENCY], "latency", figure),
+            &medians(&reports[SMALL], "latency", figure),
         );
     }
     text
@@ -199,7 +214,11 @@ mod tests {
 
     #[test]
     fn a_missing_median_is_no_zero() {
-        let report = serde_json::json!({"latency": [{"p50": {"median": 2.0}}, {}]});
+        let report = serde_json::json!({"latency": [
+            {"path": "bare", "p50": {"median": 1.0}},
+            {"path": "direct", "p50": {"median": 2.0}},
+            {"path": "mesh"},
+        ]});
         assert_eq!(medians(&report, "latency", "p50"), [2.0]);
     }
 

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use anyhow::Result;
 use serde_json::Value;
 
-use super::bench;
+use super::{bench, median_of};
 
 /// The paths of the columns, as `zmesh bench` names them.
 const PATHS: [&str; 4] = ["bare", "Rust", "mesh", "NATS"];
@@ -13,19 +13,12 @@ const PATHS: [&str; 4] = ["bare", "Rust", "mesh", "NATS"];
 /// The figure of each path that was measured.
 type Figures = [Option<f64>; 4];
 
-pub(super) fn table(runs: u16) -> Result<String> {
-    let messages = bench("compare --rust --bare --count 2000000 --seconds 2", runs)?;
-    let large = bench(
-        "compare --rust --bare --size 64KiB --count 10000 --rate 1000 --seconds 1",
-        runs,
-    )?;
+/// Takes the reports of small and of large messages, and measures the requests.
+pub(super) fn table(messages: &Value, large: &Value, runs: u16) -> Result<String> {
     let many = bench("request --rust --count 50000", runs)?;
     let one = bench("request --rust --in-flight 1 --count 2000", runs)?;
     let of_messages = |report: &Value, measured: &str, figure: &str| {
-        PATHS.map(|name| {
-            let mut paths = report[measured].as_array()?.iter();
-            paths.find(|it| it["path"] == name)?[figure]["median"].as_f64()
-        })
+        PATHS.map(|path| median_of(&report[measured], path, figure))
     };
     let of_requests = |report: &Value, figure: &str| {
         PATHS.map(|name| report[name.to_lowercase()][figure]["median"].as_f64())
@@ -37,19 +30,19 @@ pub(super) fn table(runs: u16) -> Result<String> {
     for (name, figures) in [
         (
             "messages/s",
-            of_messages(&messages, "throughput", "messages_per_second"),
+            of_messages(messages, "throughput", "messages_per_second"),
         ),
         (
             "messages/s of 64 KiB",
-            of_messages(&large, "throughput", "messages_per_second"),
+            of_messages(large, "throughput", "messages_per_second"),
         ),
         (
             "p50 in µs at 10,000 messages/s",
-            of_messages(&messages, "latency", "p50_us"),
+            of_messages(messages, "latency", "p50_us"),
         ),
         (
             "p99 in µs at 10,000 messages/s",
-            of_messages(&messages, "latency", "p99_us"),
+            of_messages(messages, "latency", "p99_us"),
         ),
         (
             "requests/s, 100 in flight",

@@ -37,14 +37,11 @@ pub(super) fn tables(runs: u16) -> Result<String> {
     write_secret(&file, &key);
     http::use_password(&http_token(&key));
     let file = file.to_str().context("the folder has no name in UTF-8")?;
-    let mut rates = Table::new("thousand messages/s | measured | baseline", runs);
+    let mut rates = Table::new("rate of messages", runs);
     encrypted_links(&mut rates, file)?;
     kept_topics(&mut rates)?;
     slow_link(&mut rates)?;
-    let mut latency = Table::new(
-        "µs, p50 at 10,000 messages/s | zmesh | two forwarders",
-        runs,
-    );
+    let mut latency = Table::new("p50 at 10,000 messages/s, relative to two forwarders", runs);
     latencies(&mut latency, folder.path())?;
     let nanos: Result<Vec<f64>> = (0..runs).map(|_| data_thread_time(file)).collect();
     let [full, empty] = backlog()?;
@@ -59,7 +56,7 @@ pub(super) fn tables(runs: u16) -> Result<String> {
     ))
 }
 
-/// A table that compares each load with a baseline.
+/// A table with the ratio of each load to its baseline. The other tables have the absolute figures.
 struct Table {
     text: String,
     runs: u16,
@@ -67,7 +64,7 @@ struct Table {
 
 impl Table {
     fn new(head: &str, runs: u16) -> Self {
-        let text = format!("\n| {head} | ratio |\n|---|---|---|---|\n");
+        let text = format!("\n| {head} | ratio |\n|---|---|\n");
         Self { text, runs }
     }
 
@@ -82,9 +79,7 @@ impl Table {
             }
         }
         let [load, baseline] = figures.map(median);
-        let (digits, ratio) = (if baseline < 100.0 { 2 } else { 0 }, load / baseline);
-        let figures = format!("{load:.digits$} | {baseline:.digits$} | {ratio:.2}");
-        Ok(writeln!(self.text, "| {name} | {figures} |")?)
+        Ok(writeln!(self.text, "| {name} | {:.2} |", load / baseline)?)
     }
 }
 
@@ -98,7 +93,7 @@ fn encrypted_links(table: &mut Table, key: &str) -> Result<()> {
     for (name, bytes, count) in SIZES {
         let name = format!("{name}: encrypted links, and links without a key");
         table.row(&name, |side, run| {
-            Ok(across(&meshes[side], run)?.rate(1, &[vec![0; bytes]], count)? / 1e3)
+            across(&meshes[side], run)?.rate(1, &[vec![0; bytes]], count)
         })?;
     }
     Ok(())
@@ -110,7 +105,7 @@ fn kept_topics(table: &mut Table) -> Result<()> {
         let name = format!("128 B, topics: {topics}, with `keep = 1` and without");
         table.row(&name, |side, run| {
             let pair = across(&mesh, &format!("{}{run}", ["K.", "O."][side]))?;
-            Ok(pair.rate(topics, &[vec![0; 128]], 1_000_000)? / 1e3)
+            pair.rate(topics, &[vec![0; 128]], 1_000_000)
         })?;
     }
     Ok(())
@@ -145,7 +140,7 @@ fn slow_link(table: &mut Table) -> Result<()> {
             let far = Distant::spawn(mesh.next_options(), "127.0.0.1", path).ready();
             settle(&[&mesh.nodes[0], &far.node]);
             let pair = Pair::connect(&mesh.nodes[0].endpoint(), &far.node.endpoint(), run)?;
-            Ok(pair.rate(1, &payloads, count)? / 1e3)
+            pair.rate(1, &payloads, count)
         })?;
     }
     Ok(())
