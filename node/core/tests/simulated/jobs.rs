@@ -183,6 +183,20 @@ impl Jobs {
     }
 
     /// The queue at its current owner.
+    /// Turns on the debug log of all nodes, and drops its lines so far.
+    fn start_log(&mut self) {
+        for core in self.mesh.nodes.values_mut() {
+            core.set_explaining(true);
+        }
+        self.take_log();
+    }
+
+    fn take_log(&mut self) -> String {
+        let nodes = self.mesh.nodes.values_mut();
+        let lines = nodes.flat_map(|core| std::iter::from_fn(move || core.take_decision()));
+        Vec::from_iter(lines).join("\n")
+    }
+
     fn stats(&self) -> Option<QueueStats> {
         let mut nodes = self.mesh.nodes.values();
         nodes.find_map(|it| it.queues().queue(QUEUE.as_bytes()))

@@ -55,6 +55,20 @@ fn an_outage_slows_retries_and_uses_no_attempts_under_any_owner() {
 }
 
 #[test]
+fn the_debug_log_has_an_outage_until_it_ends() {
+    let (mut jobs, worker) = start(JobRule::default(), &["good"; 12]);
+    jobs.start_log();
+    jobs.serve(worker, 30, true);
+    let log = jobs.take_log();
+    assert!(log.contains("tasks are retried slowly"), "{log}");
+    assert!(!log.contains("all failed [no longer]"), "{log}");
+
+    jobs.serve(worker, 5, false);
+    let log = jobs.take_log();
+    assert!(log.contains("all failed [no longer]"), "{log}");
+}
+
+#[test]
 fn a_quiet_queue_gets_back_what_the_outage_has_killed_but_not_what_was_rejected() {
     let (mut jobs, worker) = start(JobRule::default(), &["invalid"]);
     for verb in ["$zmesh.failed", "$zmesh.reject"] {

@@ -104,6 +104,27 @@ fn a_worker_that_hangs_without_reports_is_overdue_although_its_task_has_timed_ou
 }
 
 #[test]
+fn the_debug_log_blames_the_order_of_a_blocked_topic() {
+    let mut jobs = Jobs::new();
+    let (member, publisher) = (jobs.dealer(jobs.third), jobs.dealer(jobs.third));
+    jobs.send(
+        member,
+        &["$zmesh.subscribe", "ORDER", "billing", "1", "sticky"],
+    );
+    jobs.pass(1);
+    for body in ["created", "paid"] {
+        jobs.send(publisher, &["$zmesh.publish", body, "ORDER.7", body]);
+    }
+    let id = jobs.ids(member).pop().unwrap();
+    jobs.send(member, &["$zmesh.retry", &id, "60000", "no such customer"]);
+
+    jobs.start_log();
+    jobs.pass(5);
+    let log = jobs.take_log();
+    assert!(log.contains("earlier messages of their topics"), "{log}");
+}
+
+#[test]
 fn a_topic_counts_as_blocked_only_since_its_message_has_failed() {
     let mut jobs = Jobs::new();
     let (member, publisher) = (jobs.dealer(jobs.third), jobs.dealer(jobs.third));

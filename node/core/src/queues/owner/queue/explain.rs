@@ -15,6 +15,7 @@ impl OwnedQueue {
             self.replica_wait(context),
             self.commit_wait(context),
             self.delivery_wait(context),
+            self.outage_wait(context),
         ];
         waits.extend(all.into_iter().flatten().map(|it| it.of_queue(self.name())));
     }
@@ -111,8 +112,10 @@ impl OwnedQueue {
             "a worker with free credit"
         } else if context.incoming.precedes(name) {
             "older tasks from the former owner"
+        } else if self.workers().is_any_sticky() {
+            "the earlier messages of their topics, or for the consumer of these topics"
         } else if !self.redelivery.outage().is_calm() {
-            "a job to succeed, because the last ones have all failed"
+            "a worker that may retry them after their failures"
         } else {
             return None;
         };
@@ -120,6 +123,14 @@ impl OwnedQueue {
         // An uplink finishes tasks that were never given to a worker.
         let progress = self.counts.given + self.counts.done;
         Some(Wait::at(progress, format!("ready tasks wait for {what}")))
+    }
+
+    /// In an outage, failed tasks are not ready, and the few retries are no progress.
+    fn outage_wait(&self, context: &Context) -> Option<Wait> {
+        let has_outage = self.redelivery.outage().since().is_some();
+        let text =
+            "tasks are retried slowly until a job succeeds, because the last ones all failed";
+        (has_outage && context.owns(self.name())).then(|| Wait::new(text.into()))
     }
 
     /// Names the copies that lack a change of the queue: this node's disk, the replica, or both.
