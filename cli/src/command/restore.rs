@@ -123,7 +123,8 @@ fn summary(all: &Restored, again: bool) -> String {
     };
     let mut lines = vec![line("tasks", all.tasks), line("topics", all.topics)];
     if all.tasks.finished + all.topics.finished > 0 && !again {
-        lines.push("Finished ones are done, purged, overwritten or deleted: see --again.".into());
+        let causes = "done, purged, dropped for their age, overwritten or deleted";
+        lines.push(format!("Finished ones are {causes}: see --again."));
     }
 
     if all.tasks.too_old > 0 {

@@ -203,6 +203,9 @@ fn find_queue(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
             None if Action::exists(&name) => stderr::print(&format!(
                 "name the queue: `zmesh queue {name} QUEUE` (there is none that is called {name})"
             )),
+            None if name.starts_with("$group.") => stderr::print(&format!(
+                "there is no queue {name}: a group has one only while it has messages or consumers"
+            )),
             None => stderr::print(&format!(
                 "there is no queue {name}: it has no tasks and no workers. `zmesh queues` lists all"
             )),
