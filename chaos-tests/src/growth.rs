@@ -40,8 +40,12 @@ pub fn run(args: &GrowthArgs) -> Result<()> {
     );
     println!("| members | idle node: processor | traffic | memory | join | drain | death |");
     println!("|---|---|---|---|---|---|---|");
+
+    // All meshes have one key, because a process has one password for HTTP.
+    let key = KeyPair::generate();
+    http::use_password(&http_token(&key));
     for members in &args.members {
-        println!("| {members} | {} |", measure(*members)?.join(" | "));
+        println!("| {members} | {} |", measure(*members, &key)?.join(" | "));
     }
     Ok(())
 }
@@ -63,8 +67,8 @@ struct Window {
     action: Duration,
 }
 
-fn measure(members: usize) -> Result<[String; 6]> {
-    let mut mesh = Measured::start(members - 1)?;
+fn measure(members: usize, key: &KeyPair) -> Result<[String; 6]> {
+    let mut mesh = Measured::start(members - 1, key)?;
     mesh.window(|_| {})?;
     let smaller = mesh.window(|_| {})?;
     let join = mesh.window(Measured::add)?;
@@ -98,11 +102,9 @@ fn measure(members: usize) -> Result<[String; 6]> {
 }
 
 impl Measured {
-    fn start(members: usize) -> Result<Self> {
+    fn start(members: usize, key: &KeyPair) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let key = KeyPair::generate();
-        write_secret(&folder.path().join(KEY_FILE), &key);
-        http::use_password(&http_token(&key));
+        write_secret(&folder.path().join(KEY_FILE), key);
 
         let namespace = Arc::new(Namespace::new());
         namespace.run("ip", &["link", "set", "lo", "up"], "");
