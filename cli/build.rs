@@ -28,6 +28,7 @@ fn static_cpp_library() -> Option<PathBuf> {
         return None;
     }
 
+    println!("cargo::rerun-if-env-changed=CXX");
     let compiler = env::var_os("CXX").unwrap_or_else(|| "c++".into());
     let mut question = Command::new(compiler);
     let output = question.arg("-print-file-name=libstdc++.a").output().ok()?;

@@ -64,7 +64,8 @@ pub(super) fn table(messages: &Value, large: &Value, runs: u16) -> Result<String
     Ok(text)
 }
 
-/// Requests with each place of the owner. Only the bare clients are like those of NATS.
+/// Requests with the other places of the owner, which is at a third node in the first table. Only
+/// the bare clients are like those of NATS.
 fn by_owner(many: &Value, one: &Value) -> Result<String> {
     let mut text = String::from(
         "\n| requests, relative to NATS | owner at | bare sockets | zmesh-client | libzmq |\n\
@@ -77,7 +78,6 @@ fn by_owner(many: &Value, one: &Value) -> Result<String> {
         for (key, place) in [
             ("requester", "the requester's node"),
             ("worker", "the worker's node"),
-            ("third", "a third node"),
         ] {
             let ratios = ["bare", "rust", "mesh"].map(|path| {
                 let ratio = report["owners"][key][format!("{path}_to_nats")][figure].as_f64();

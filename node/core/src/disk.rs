@@ -318,7 +318,7 @@ pub struct Outcomes {
     /// How many tasks or topics of the backup were skipped, because the mesh already had them.
     pub present: u64,
     /// How many tasks or topics of the backup were skipped, because the mesh knows them as done,
-    /// purged, overwritten or deleted.
+    /// purged, dropped for their age, overwritten or deleted.
     pub finished: u64,
     /// How many tasks or topics of the backup were refused, because their owner has no room, or no
     /// `keep` rule for the topic, or because the task is too old.

@@ -182,7 +182,6 @@ impl Jobs {
         self.mesh.carry_all();
     }
 
-    /// The queue at its current owner.
     /// Turns on the debug log of all nodes, and drops its lines so far.
     fn start_log(&mut self) {
         for core in self.mesh.nodes.values_mut() {
@@ -197,6 +196,7 @@ impl Jobs {
         Vec::from_iter(lines).join("\n")
     }
 
+    /// The queue at its current owner.
     fn stats(&self) -> Option<QueueStats> {
         let mut nodes = self.mesh.nodes.values();
         nodes.find_map(|it| it.queues().queue(QUEUE.as_bytes()))
