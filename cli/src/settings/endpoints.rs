@@ -5,7 +5,7 @@ mod parse;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use zmesh_node::keys::{KeyPair, PublicKey};
 use zmesh_node::settings::{Endpoint, EndpointAddress, Password};
 
@@ -37,7 +37,7 @@ impl EndpointSetting {
             endpoint.server_key = Some(key);
         }
         if let Some(path) = &self.key_file {
-            endpoint.key = Some(read_own_key(path).with_context(|| context("key"))?);
+            endpoint.key = Some(read_secret(path).with_context(|| context("key"))?);
         }
         if let Some(path) = &self.password_file {
             let password = security::read_password(path);
@@ -157,14 +157,6 @@ pub(super) fn resolve_paths(given: Given, folder: &Path) -> Given {
 pub(crate) fn is_key(value: impl AsRef<Path>) -> bool {
     let text = value.as_ref().to_string_lossy();
     !text.ends_with(".key") && text.parse::<PublicKey>().is_ok()
-}
-
-fn read_own_key(path: &Path) -> Result<KeyPair> {
-    ensure!(
-        !is_key(path) || path.exists(),
-        "must be the path of a secret key file, not the key: `zmesh key NAME` writes such files"
-    );
-    read_secret(path)
 }
 
 #[cfg(test)]

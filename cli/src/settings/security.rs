@@ -96,6 +96,13 @@ pub(super) fn read(path: &Path) -> Result<String> {
 
 /// Reads the key pair in a secret key file.
 pub(crate) fn read_secret(path: &Path) -> Result<KeyPair> {
+    // The other errors show the path, and can end up in a log.
+    ensure!(
+        path.exists() || !ends_in_key(path),
+        "a key must be the path of a secret key file, not the key: `zmesh key NAME` writes such \
+         files"
+    );
+
     let name = path.display();
     let text = read(path)?;
     let pair = KeyPair::parse(&text).map_err(|error| match public_key(&text) {
@@ -107,6 +114,14 @@ pub(crate) fn read_secret(path: &Path) -> Result<KeyPair> {
     })?;
     warn_if_open(path);
     Ok(pair)
+}
+
+/// Whether a key was given instead of a path. The folder of the settings may be put before it, and
+/// a key can contain slashes.
+fn ends_in_key(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    let mut separators = text.match_indices(std::path::is_separator);
+    is_key(path) || separators.any(|(at, _)| is_key(&text[at + 1..]))
 }
 
 /// Reads a public key from a public or secret key file, or else parses it. Many paths of 40

@@ -176,6 +176,24 @@ fn a_wrong_key_or_password_file_gets_one_error_with_the_remedy() {
     }
 }
 
+#[test]
+fn a_secret_in_place_of_its_file_is_not_shown() {
+    const SECRET: &str = "JTKVSB%%)wK0E.X)V>+}o?pNmC{O&4W4b!Ni/Lh6";
+    let folder = tempfile::tempdir().expect("room for a file");
+    let file = folder.path().join("zmesh.toml");
+    let check = |arguments: &[&str]| {
+        let run = run(arguments);
+        assert_eq!(run.code, Some(2), "{}", run.stderr);
+        assert!(run.stderr.contains("not the key"), "{}", run.stderr);
+        assert!(!run.stderr.contains(&SECRET[..20]), "{}", run.stderr);
+    };
+
+    check(&["node", "--key", SECRET]);
+    check(&["members", "--key", SECRET]);
+    fs::write(&file, format!("key = ['{SECRET}']")).expect("written");
+    check(&["node", "--config", file.to_str().expect("UTF-8")]);
+}
+
 #[cfg(unix)]
 #[test]
 fn a_warning_about_settings_has_the_format_of_the_log() {
