@@ -24,6 +24,9 @@ const UNFINISHED_MOVE: &str = "\
 If it has a data-dir, its acked tasks and values stay there. Start it again with a longer
 drain-timeout, and stop no other node until `zmesh check` is OK.";
 
+const UNSYNCED: &str =
+    "  its disk had changes left to sync: check the disk, or raise the node's drain-timeout";
+
 const KEEP_FOLDER: &str = "\
 keep its data folder until it has run again, and has handed them to another node";
 
@@ -160,10 +163,18 @@ fn summary(report: &Drain) -> String {
     }
 
     let left = describe_remaining(report);
-    let mut lines = vec![format!(
-        "{name} ended after {seconds:.0} s, before everything was delivered: {dropped}, \
-         left were {left}"
-    )];
+    let mut lines = vec![if left.is_empty() {
+        format!("{name} ended after {seconds:.0} s, before its last step: {dropped}")
+    } else {
+        format!(
+            "{name} ended after {seconds:.0} s, before everything was delivered: {dropped}, \
+             left were {left}"
+        )
+    }];
+    if report.unsynced {
+        lines.push(UNSYNCED.into());
+    }
+
     for client in &report.clients {
         let peer = printable(&client.peer);
         let kind = printable(&client.socket_type);
@@ -295,6 +306,19 @@ mod tests {
             assert_eq!(has_succeeded(&report), running_members == 0);
         }
         assert_eq!(describe_disk(&Drain::default()), "");
+    }
+
+    #[test]
+    fn a_drain_that_only_its_disk_has_delayed_says_so() {
+        let report = Drain {
+            node: "n1".into(),
+            state: "cut_short".into(),
+            seconds: 30.0,
+            unsynced: true,
+            ..Drain::default()
+        };
+        let first = "n1 ended after 30 s, before its last step: 0 messages dropped";
+        assert_eq!(summary(&report), format!("{first}\n{UNSYNCED}"));
     }
 
     #[test]
