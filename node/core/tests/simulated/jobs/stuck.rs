@@ -122,6 +122,18 @@ fn the_debug_log_blames_the_order_of_a_blocked_topic() {
     jobs.pass(5);
     let log = jobs.take_log();
     assert!(log.contains("earlier messages of their topics"), "{log}");
+
+    for number in 0..150 {
+        let key = number.to_string();
+        jobs.send(publisher, &["$zmesh.publish", &key, "ORDER.8", "other"]);
+        for id in jobs.ids(member) {
+            jobs.send(member, &["$zmesh.done", &id]);
+        }
+        jobs.mesh.pass(Time::from_millis(100));
+    }
+    let log = jobs.take_log();
+    assert!(log.contains("`zmesh queue tasks` [for "), "{log}");
+    assert!(!log.contains("`zmesh queue tasks` [no longer]"), "{log}");
 }
 
 #[test]

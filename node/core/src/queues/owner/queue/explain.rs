@@ -16,6 +16,7 @@ impl OwnedQueue {
             self.commit_wait(context),
             self.delivery_wait(context),
             self.outage_wait(context),
+            self.topic_wait(context),
         ];
         waits.extend(all.into_iter().flatten().map(|it| it.of_queue(self.name())));
     }
@@ -131,6 +132,13 @@ impl OwnedQueue {
         let text =
             "tasks are retried slowly until a job succeeds, because the last ones all failed";
         (has_outage && context.owns(self.name())).then(|| Wait::new(text.into()))
+    }
+
+    /// The progress of a sticky group's other topics must not hide one that is blocked.
+    fn topic_wait(&self, context: &Context) -> Option<Wait> {
+        let is_blocked = context.owns(self.name()) && self.blocked_topic(context).is_some();
+        let text = "a topic waits for a message that has failed, see `zmesh queue tasks`";
+        is_blocked.then(|| Wait::new(text.into()))
     }
 
     /// Names the copies that lack a change of the queue: this node's disk, the replica, or both.
